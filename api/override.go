@@ -35,7 +35,7 @@ type Override struct {
 
 	Plan     string `json:"plan,omitempty"`      // instead of Limits: one of [Policy.Plans]
 	StartsOn int64  `json:"starts_on,omitempty"` // with Plan: see [Limit.StartsOn]; 0 keeps the key's day
-	FromFile bool   `json:"from_file,omitempty"` // a plan or ban that 'rlstore policy apply' set and may remove
+	FromFile bool   `json:"from_file,omitempty"` // 'rlstore policy apply' set it and may remove it
 
 	// Set by the server.
 	ExpiresInMS int64  `json:"expires_in_ms,omitempty"` // 0 means never

@@ -39,6 +39,7 @@ const (
 	Conflict             Code = "conflict"
 	AlreadySettled       Code = "already-settled"
 	PermitRequired       Code = "permit-required"
+	NeedsForce           Code = "needs-force"
 )
 
 // Outcome says whether a failed request took effect.
@@ -94,6 +95,7 @@ var Codes = []CodeInfo{
 	{25, PermitRequired, http.StatusUnprocessableEntity,
 		"This policy limits concurrency; use POST /v1/permits", false, NotApplied},
 	{26, DiskFull, http.StatusServiceUnavailable, "The disk is almost full", true, NotApplied},
+	{27, NeedsForce, http.StatusConflict, "The change would probably do harm, so it needs force", false, NotApplied},
 }
 
 var (
@@ -199,6 +201,12 @@ func NewProblem(c Code, format string, args ...any) *Problem {
 		Detail: detail, Undecided: undecided(c, detail),
 		Code: c, Retryable: i.Retryable, Outcome: i.Outcome,
 	}
+}
+
+// Refuse returns a [NeedsForce] problem. The text says what would be lost, and how to get the likely intent.
+func Refuse(format string, args ...any) *Problem {
+	return NewProblem(NeedsForce, "%s. To make the change as written, use force "+
+		"(--force, or ?force=true)", fmt.Sprintf(format, args...))
 }
 
 // Error returns the code and the detail, or the title if there is no detail.

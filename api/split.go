@@ -9,6 +9,7 @@ type SplitRequest struct {
 	Key    string `json:"key,omitempty"`     // give this key's slot a shard of its own
 	Policy string `json:"policy,omitempty"`  // the key's policy, which decides the slot if it has a pool
 	DryRun bool   `json:"dry_run,omitempty"` // only say what the split would do
+	Force  bool   `json:"-"`                 // split even if keys would no longer fit; sent as ?force=true
 }
 
 // Check returns an [InvalidRequest] problem if a field is invalid, or the fields don't go together.

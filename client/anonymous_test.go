@@ -76,7 +76,7 @@ func TestOverridesApplyToAnonymousTakes(t *testing.T) {
 	_, err := c.PutOverride(t.Context(), "api", api.Override{
 		Key:    "192.0.2.*",
 		Limits: []api.Limit{{Name: "default", Rate: 50, Per: api.Duration(time.Second)}},
-	})
+	}, client.Force())
 	testutil.Must(t, err)
 	mustTake(t, c, "api", "192.0.2.7")
 	d, err := c.Take(t.Context(), "api", "192.0.2.7", 10, client.Anonymous())

@@ -39,6 +39,9 @@ var (
 	// ErrConflict means that the cluster's state does not allow this change, for example to its members,
 	// leaders or tokens. The [*api.Problem] says why.
 	ErrConflict = errors.New("the cluster's state does not allow this")
+	// ErrNeedsForce means that the cluster refused a change that would probably do harm, such as erasing a quota. The
+	// [*api.Problem] says what to do instead. To make the change anyway, use [Force].
+	ErrNeedsForce = errors.New("the change would probably do harm")
 	// ErrUnauthorized means that the credentials are missing, wrong or not sufficient.
 	ErrUnauthorized = errors.New("unauthorized")
 	// ErrNotFound means that the named object does not exist.
@@ -248,6 +251,7 @@ var errorsByCode = map[api.Code]error{
 	api.NotFound:             ErrNotFound,
 	api.RevisionConflict:     ErrRevisionConflict,
 	api.Conflict:             ErrConflict,
+	api.NeedsForce:           ErrNeedsForce,
 	api.InvalidPolicy:        ErrInvalidPolicy,
 	api.CostExceedsBurst:     ErrCostExceedsBurst,
 	api.CrossShard:           ErrCrossShard,

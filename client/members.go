@@ -98,6 +98,9 @@ func (c *Client) CancelWork(ctx context.Context, r api.CancelRequest) (api.Cance
 func (c *Client) Split(ctx context.Context, r api.SplitRequest) (api.SplitResponse, error) {
 	req := newJSONRequest(http.MethodPost, "/v1/cluster/split")
 	req.JSON, req.timeout, req.err = r, slowAttemptTimeout, toClientError(r.Check())
+	if r.Force {
+		Force()(req)
+	}
 	dryRun := r
 	dryRun.DryRun = true
 	req.onceMaybeApplied = dryRun

@@ -45,7 +45,8 @@ func (c *Client) PutPolicyYAML(ctx context.Context, name string, doc []byte, opt
 }
 
 // DeletePolicy deletes a policy. Later takes that use it fail with [ErrUnknownPolicy]. Its recorded usage is kept; to
-// delete that too, use [Client.PurgePolicy].
+// delete that too, use [Client.PurgePolicy]. If the policy has overrides or bans that no policy file has set,
+// DeletePolicy needs [Force].
 func (c *Client) DeletePolicy(ctx context.Context, name string, opts ...PolicyOption) error {
 	return c.sendWithRetries(ctx, policyRequest(http.MethodDelete, name, "", opts...))
 }
@@ -53,8 +54,7 @@ func (c *Client) DeletePolicy(ctx context.Context, name string, opts ...PolicyOp
 // PurgePolicy deletes a policy together with its buckets, usage and credits. If the policy is already deleted, it
 // removes the remaining data. It returns once all shards have finished. After [ErrOutcomeUnknown], call it again.
 //
-// The client's retries never delete a policy that has been recreated in the meantime. A cluster that uses a format
-// below 4 rejects the call with an [api.Conflict] problem.
+// The client's retries never delete a policy that has been recreated in the meantime.
 func (c *Client) PurgePolicy(ctx context.Context, name string, opts ...PolicyOption) error {
 	req := policyRequest(http.MethodDelete, name, "", opts...)
 	req.Query.Set("purge", "true")
@@ -169,6 +169,11 @@ func IfUnchangedSince(revision uint64) PolicyOption {
 // IfDeleted makes [Client.PurgePolicy] fail with [ErrRevisionConflict] if the policy exists.
 func IfDeleted() PolicyOption {
 	return func(req *jsonRequest) { req.Header.Set("If-None-Match", "*") }
+}
+
+// Force makes a change that the cluster would otherwise refuse with [ErrNeedsForce]. It has no other effect.
+func Force() PolicyOption {
+	return func(req *jsonRequest) { req.Query.Set("force", "true") }
 }
 
 // Author records who made the change in the policy's history.

@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"errors"
 	"log/slog"
 	"strings"
 	"testing"
@@ -12,7 +13,8 @@ import (
 )
 
 func TestTheWarningsOfAPolicyAreLoggedOnceAMinute(t *testing.T) {
-	store := rltest.New(t, "{name: a, limits: [{rate: 1, per: 1s}]}\n---\n{name: b, limits: [{rate: 1, per: 1s}]}")
+	const rest = "limits: [{rate: 1, per: 1s}], check: {key: [header:X-User, address]}}"
+	store := rltest.New(t, "{name: a, "+rest+"\n---\n{name: b, "+rest)
 	var log strings.Builder
 	c := store.Client(client.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
 	ban := func(policy, key string, wantLines int) {
@@ -21,11 +23,20 @@ func TestTheWarningsOfAPolicyAreLoggedOnceAMinute(t *testing.T) {
 		testutil.Must(t, err)
 		testutil.Equal(t, "lines after the ban of "+key, strings.Count(log.String(), "\n"), wantLines)
 	}
-	ban("a", "192.0.2.7", 0)
-	ban("a", "2001:db8::1", 1)
-	testutil.Contains(t, "the log", log.String(), "policy=a", "network 2001:db8::/64")
-	ban("a", "2001:db8::2", 1)
-	ban("b", "2001:db8::3", 2)
+	ban("a", "ann", 0)
+	ban("a", "192.0.2.1", 1)
+	testutil.Contains(t, "the log", log.String(), "policy=a", "the header X-User")
+	ban("a", "192.0.2.2", 1)
+	ban("b", "192.0.2.3", 2)
 	store.Advance(time.Minute)
-	ban("a", "2001:db8::4", 3)
+	ban("a", "192.0.2.4", 3)
+}
+
+func TestAHarmfulEditNeedsForce(t *testing.T) {
+	c := rltest.New(t, "{name: a, limits: [{rate: 1, per: 1s}]}").Client()
+	if _, err := c.Ban(t.Context(), "a", "2001:db8::1"); !errors.Is(err, client.ErrNeedsForce) {
+		t.Errorf("got %v, want ErrNeedsForce", err)
+	}
+	_, err := c.Ban(t.Context(), "a", "2001:db8::1", client.Force())
+	testutil.Must(t, err)
 }

@@ -113,9 +113,10 @@ func oneBucket(rate int64, per time.Duration, burst int64) []api.Limit {
 	return []api.Limit{{Name: "only", Rate: rate, Per: api.Duration(per), Burst: burst}}
 }
 
+// putPolicy forces the edit, because these tests also cover harmful ones.
 func (n *node) putPolicy(t testing.TB, p api.Policy) (stored api.Policy) {
 	t.Helper()
-	if err := n.callWithRetry("PUT", "/v1/policies/"+p.Name, p, &stored); err != nil {
+	if err := n.callWithRetry("PUT", "/v1/policies/"+p.Name+"?force=true", p, &stored); err != nil {
 		t.Fatalf("put policy %s: %v", p.Name, err)
 	}
 	return stored

@@ -51,8 +51,7 @@ func TestAnEmptyClusterIsAnOutageUntilItsRestore(t *testing.T) {
 			const limits = "limits: [{name: l, rate: 100, per: 8760h}]\n"
 			text := "name: open\non_unavailable: open\n" + limits + "---\nname: closed\n" + limits
 			testutil.Must(t, os.WriteFile(policies, []byte(text), 0o600))
-			warns := func() bool { return strings.Contains(run("policy", "apply", "-f", policies), api.AwaitsRestore) }
-			testutil.Equal(t, "apply warns in a new cluster", warns(), false)
+			run("policy", "apply", "-f", policies)
 			c, err := client.New([]string{n.URL()}, client.WithToken(token), client.WithTimeout(500*time.Millisecond))
 			testutil.Must(t, err)
 			defer c.Close()
@@ -113,7 +112,10 @@ func TestAnEmptyClusterIsAnOutageUntilItsRestore(t *testing.T) {
 			testutil.Eventually(t, "the cluster awaits a restore again", func() bool {
 				return strings.Contains(source("closed"), api.AwaitsRestore)
 			})
-			testutil.Equal(t, "apply warns that it ends the wait", warns(), true)
+			testutil.Contains(t, "CI's apply", exits(1, "policy", "apply", "-f", policies, "--yes"), api.AwaitsRestore)
+			exits(1, "status")
+			testutil.Contains(t, "cron's save", exits(1, "snapshot", "save", dir+"/dated.snap"), api.AwaitsRestore)
+			run("policy", "apply", "-f", policies, "--force")
 
 			run("snapshot", "save", dir+"/file.snap")
 			testutil.Eventually(t, "the new cluster has a backup", hasBackup)

@@ -9,6 +9,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/fsm/legacy"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
@@ -40,11 +41,32 @@ type UsageSummary struct {
 	Now        int64 `json:"now"`    // the time of day
 	PooledRows bool  `json:"pooled"` // see [Machine.HasRows]
 	OtherRows  bool  `json:"other"`
+
+	Unsettled []Usage `json:"unsettled,omitempty"` // see [Machine.UnsettledRows]
 }
 
 // SummarizeUsage describes a policy's usage at the cluster time now.
 func (m *Machine) SummarizeUsage(policy string, now uint64) UsageSummary {
-	return UsageSummary{m.TimeOfDay(now), m.HasRows(policy, true), m.HasRows(policy, false)}
+	return UsageSummary{Now: m.TimeOfDay(now), PooledRows: m.HasRows(policy, true), OtherRows: m.HasRows(policy, false)}
+}
+
+// UnsettledRows names a policy's finished rows that have an open reservation at the cluster time now, in any order.
+func (m *Machine) UnsettledRows(policy string, now uint64) (rows []Usage) {
+	wall := m.TimeOfDay(now)
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	for _, h := range m.store.Holds.All() {
+		if h.Kind != wire.Reserve || h.Usage == nil || h.Expires <= now || h.Set.Policy != policy {
+			continue
+		}
+		for i := range h.Set.Meters {
+			mt := &h.Set.Meters[i]
+			if end := mt.EndAt(h.Usage.At); end <= wall && !mt.IsBrief {
+				rows = append(rows, Usage{Key: h.Usage.Key, LimitName: mt.Name, End: end, NextEnd: mt.EndAt(end)})
+			}
+		}
+	}
+	return rows
 }
 
 // UsageQuery selects rows; see [Machine.ReadUsage]. Key, OnlyKey and Search only save work: callers must filter.

@@ -30,7 +30,7 @@ func TestTheAuditLogHasEveryChange(t *testing.T) {
 			`"action":"override-put","policy":"p","override":"vip","reason":"pays","result":"done"`},
 		{"DELETE", "/v1/policies/p/overrides?key=vip", "",
 			`"action":"override-delete","policy":"p","override":"vip","result":"done"`},
-		{"PATCH", "/v1/policies/p/overrides", `{"put":[{"network":"::1","action":"deny"}],"reason":"bots"}`,
+		{"PATCH", "/v1/policies/p/overrides?force=true", `{"put":[{"network":"::1","action":"deny"}],"reason":"bots"}`,
 			`"action":"override-edit","policy":"p","put":1,"reason":"bots","result":"done"`},
 		{"DELETE", "/v1/policies/p/overrides?network=::1", "",
 			`"action":"override-delete","policy":"p","network":"::1/128","result":"done"`},

@@ -20,7 +20,7 @@ func newMeteredNode(t *testing.T) (put func(body string, headers ...string) resp
 		"plans":{"free":[],"metered":[{"name":"month","rate":500,"overage":true}],"closed":[{"name":"month","rate":0}]}}`,
 		jsonType), 201)
 	return func(body string, headers ...string) response {
-		return node.do("PUT", "/v1/policies/shop/overrides", body, append(headers, jsonType)...)
+		return node.do("PUT", "/v1/policies/shop/overrides?force=true", body, append(headers, jsonType)...)
 	}
 }
 

@@ -13,7 +13,7 @@ const overridesPath = "/v1/policies/api/overrides"
 func TestEditOverrides(t *testing.T) {
 	node := newTestNode(t)
 	patch := func(body string, headers ...string) response {
-		return node.do("PATCH", overridesPath, body, append(headers, jsonType)...)
+		return node.do("PATCH", overridesPath+"?force=true", body, append(headers, jsonType)...)
 	}
 	const puts = `"put":[{"network":"::ffff:10.0.0.0/104","action":"allow"},{"network":"10.0.0.1","limits":[{"rate":0}]},
 		{"key":"k","limits":[{"rate":5,"per":"1s"}]}]`
@@ -54,7 +54,7 @@ func TestEditOverrides(t *testing.T) {
 	}
 	wantHeader(t, node.get(overridesPath), "ETag", first.Header.Get("ETag"))
 
-	wantFields(t, patch(`{"put":[{"key":"k","limits":[{"rate":1,"per":"1s"},{"rate":0}]}],
+	wantFields(t, patch(`{"put":[{"key":"k","limits":[{"rate":0}]}],
 		"delete":[{"network":"10.0.0.1"}]}`), 200, `{"updated":1,"deleted":1}`)
 	wantProblem(t, node.do("DELETE", overridesPath+"?key=10.0.0.0/8", ""), api.NotFound, "?network=")
 	wantResponse(t, node.do("DELETE", overridesPath+"?network=10.0.0.0/8", ""), 204)

@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"cmp"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -58,7 +57,6 @@ type overrideEdit struct {
 	revision uint64             // of the policy after it
 	put      []api.Override     // with their ends resolved
 	removed  []api.OverrideID
-	zeroed   []api.OverrideID // see [policydoc.IsZeroed]
 }
 
 func (h *Handler) warnAboutOverrides(w http.ResponseWriter, e overrideEdit) {
@@ -67,23 +65,18 @@ func (h *Handler) warnAboutOverrides(w http.ResponseWriter, e overrideEdit) {
 	}
 	after, now := h.Catalog.CatalogView().Policy(e.before.Doc.Name), h.Catalog.CatalogTime()
 	hasAfter := after != nil && after.Doc.Revision >= e.revision
-	explain := func(p *catalogfsm.Policy, id api.OverrideID) *api.Explanation {
-		x := new(api.Explanation)
-		p.Explain(cmp.Or(id.Key, id.Network), now, x)
-		return x
-	}
 	var changes []warnings.Change
 	for i := range e.put {
 		c := warnings.Change{ID: e.put[i].ID(), New: &e.put[i], Stored: &e.put[i]}
 		if hasAfter {
-			c.Compare(explain(e.before, c.ID), explain(after, c.ID))
+			c.Compare(explainID(e.before, c.ID, now), explainID(after, c.ID, now))
 		}
 		changes = append(changes, c)
 	}
 	for _, id := range e.removed {
-		if c, ok := warnings.Removal(id, explain(e.before, id)); ok {
+		if c, ok := warnings.Removal(id, explainID(e.before, id, now)); ok {
 			changes = append(changes, c)
 		}
 	}
-	setWarnings(w, append(warnings.ZeroRates(e.zeroed), warnings.OfApplied(&e.before.Doc, changes)...))
+	setWarnings(w, warnings.OfApplied(&e.before.Doc, changes))
 }

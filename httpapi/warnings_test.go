@@ -29,35 +29,22 @@ func TestAnEditGetsItsWarnings(t *testing.T) {
 		pooled = `{"limits":[{"name":"a","rate":5,"per":"1s"}],"pool":[{"rate":10,"per":"1s"}]`
 		month  = `{"name":"m","algorithm":"fixed_window","rate":9,"per":"month"`
 		billed = `{"limits":[{"name":"a","rate":5,"per":"1s"},` + month + `,"keep":1}],"plans":{"pro":[{"name":"a","rate":50}]}}`
-		anon   = `,"anonymous":{"limits":[{"rate":1,"per":"1s"}]}}`
-		ipv6   = `{"key":"2001:db8:1:2::7","action":"ban"}`
 	)
 	for name, c := range map[string]struct {
 		policy string
 		edits  []string // a method, a path below the policy's and a body; only the last must warn
 		want   string   // "" for no warning
 	}{
-		"nothing":                  {plain, []string{"PUT  " + plain, `PUT /overrides {"key":"192.0.2.7","action":"ban"}`}, ""},
-		"an IPv6 address":          {plain, []string{"PUT /overrides " + ipv6}, "use the network 2001:db8:1:2::/64"},
-		"a network as a key":       {plain, []string{`PUT /overrides {"key":"10.1.0.0/16","action":"ban"}`}, "the field network"},
-		"one address as a network": {plain, []string{`PUT /overrides {"key":"203.0.113.8/32","action":"ban"}`}, "use the network 203.0.113.8/32"},
-		"a mapped address":         {plain, []string{`PUT /overrides {"key":"::ffff:203.0.113.8","action":"ban"}`}, "use the network 203.0.113.8/32"},
-		"another spelling":         {plain, []string{`PUT /overrides {"key":"2001:DB8::7/64","action":"ban"}`}, "use the network 2001:db8::/64"},
+		"nothing": {plain, []string{"PUT  " + plain, `PUT /overrides {"key":"192.0.2.7","action":"ban"}`}, ""},
 		"a lifted ban": {billed, []string{`PUT /overrides {"key":"k","action":"ban"}`,
 			`PATCH /overrides {"put":[{"key":"k","plan":"pro"}],"delete":[{"key":"k","action":"ban"}]}`}, ""},
-		"in a batch":      {plain, []string{`PATCH /overrides {"put":[` + ipv6 + `]}`}, "/64"},
-		"a rename":        {plain, []string{`PUT  {"limits":[{"name":"b","rate":5,"per":"1s"}]}`}, `name it "a"`},
-		"credits":         {`{"limits":[` + month + `,"credits":true}]}`, []string{`PUT  {"limits":[` + month + `}]}`}, "turns credits off"},
-		"a burst":         {billed, []string{"PUT  " + strings.Replace(billed, `"rate":5,`, `"rate":5,"burst":7,`, 1)}, "plan pro gets a burst of 7"},
-		"a pool":          {plain, []string{"PUT  " + pooled + "}"}, "will start full again"},
-		"strangers":       {pooled + "}", []string{"PUT  " + pooled + anon}, "add pool to the section anonymous"},
-		"strangers again": {pooled + anon, []string{"PUT  " + pooled + anon}, ""},
-		"a bill":          {billed, []string{`PUT /overrides {"key":"k","limits":[{"name":"a","rate":6,"per":"1s"}]}`}, "use merge and ttl"},
-		"a rate of 0":     {billed, []string{`PUT /overrides {"key":"k","limits":[{"name":"a","rate":0},` + month + `}]}`}, "denies every take of k"},
-		"a ban above":     {billed, []string{`PUT /overrides {"key":"a*","action":"ban"}`, `PUT /overrides {"key":"aü","plan":"pro"}`}, `a\u00fc stays banned`},
-		"a trial":         {billed, []string{`PUT /overrides {"key":"k","plan":"pro","ttl":"1h"}`, `PUT /overrides {"key":"k","action":"deny"}`}, "this replaces what k had"},
-		"a removal":       {plain, []string{`PUT /overrides {"key":"k","limits":[` + month + `,"keep":1}]}`, "DELETE /overrides?key=k "}, "drops a billed limit"},
-		"a long key":      {billed, []string{`PUT /overrides {"key":"` + strings.Repeat("ü", 120) + `","limits":[{"rate":6,"per":"1s"}]}`}, "...; to change only"},
+		"a rename":    {plain, []string{`PUT  {"limits":[{"name":"b","rate":5,"per":"1s"}]}`}, `name it "a"`},
+		"credits":     {`{"limits":[` + month + `,"credits":true}]}`, []string{`PUT  {"limits":[` + month + `}]}`}, "turns credits off"},
+		"a pool":      {plain, []string{"PUT  " + pooled + "}"}, "will start full again"},
+		"a ban above": {billed, []string{`PUT /overrides {"key":"a*","action":"ban"}`, `PUT /overrides {"key":"aü","plan":"pro"}`}, `a\u00fc stays banned`},
+		"a trial":     {billed, []string{`PUT /overrides {"key":"k","plan":"pro","ttl":"1h"}`, `PUT /overrides {"key":"k","action":"deny"}`}, "this replaces what k had"},
+		"a long key":  {billed, []string{`PUT /overrides {"key":"` + strings.Repeat("ü", 120) + `","limits":[` + month + `}]}`}, "..."},
+		"a removal":   {plain, []string{`PUT /overrides {"key":"k","limits":[` + month + `,"keep":1}]}`, "DELETE /overrides?key=k "}, "drops a billed limit"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			node := newTestNode(t)
@@ -133,11 +120,14 @@ func TestAMergeThatMovesAnEndReplacesNothing(t *testing.T) {
 }
 
 func TestALargeEditGetsFiveWarnings(t *testing.T) {
-	var bans []string
+	node := newTestNode(t)
+	wantResponse(t, node.put(overridesPath, `{"key":"k*","action":"ban"}`, jsonType), 201)
+	wantResponse(t, node.put(overridesPath, `{"key":"last","action":"ban"}`, jsonType), 201)
+	var puts []string
 	for i := range api.MaxOverrideEdit {
-		bans = append(bans, fmt.Sprintf(`{"key":"2001:db8::%x","action":"ban"}`, i+1))
+		puts = append(puts, fmt.Sprintf(`{"key":"k%d","action":"allow"}`, i+1))
 	}
-	bans[len(bans)-1] = `{"key":"198.51.100.0/24","action":"ban"}`
-	got := warningsIn(t, newTestNode(t).do("PATCH", overridesPath, `{"put":[`+strings.Join(bans, ",")+`]}`, jsonType))
-	testutil.Contains(t, "the warnings", got, "2001:db8::3 ", "198.51.100.0/24", "\nthere are 9996 more warnings")
+	puts[len(puts)-1] = `{"key":"last","action":"ban","ttl":"1h"}`
+	got := warningsIn(t, node.do("PATCH", overridesPath, `{"put":[`+strings.Join(puts, ",")+`]}`, jsonType))
+	testutil.Contains(t, "the warnings", got, "k3 stays banned", "last keeps", "\nthere are 9996 more warnings")
 }

@@ -50,7 +50,7 @@ func TestRetriesKeepTheirAnswersThroughSplitsPoolsAndDeletions(t *testing.T) {
 					testutil.Must(t, admin.DeletePolicy(t.Context(), name))
 					return
 				}
-				_, err := admin.PutPolicyYAML(t.Context(), name, []byte(doc))
+				_, err := admin.PutPolicyYAML(t.Context(), name, []byte(doc), client.Force())
 				testutil.Must(t, err)
 			}
 			apply("other", limits)
@@ -102,7 +102,7 @@ func TestAClientIsChargedOnceIfAPoolIsAddedWhileItsResponseIsLost(t *testing.T) 
 	for i := range 6 { // so that some pools are in another shard than the key
 		name := fmt.Sprint("p", i)
 		put := func(doc string) {
-			_, err := admin.PutPolicyYAML(t.Context(), name, []byte(doc))
+			_, err := admin.PutPolicyYAML(t.Context(), name, []byte(doc), client.Force())
 			testutil.Must(t, err)
 		}
 		put(limits)

@@ -141,7 +141,8 @@ func (s *Store) putOverrides(d *policydoc.Doc) error {
 	c := s.Client()
 	defer c.Close()
 	for _, edit := range policydoc.SplitEdit(d.Overrides, nil) {
-		if _, err := c.EditOverrides(context.Background(), d.Policy.Name, edit); err != nil {
+		// The file describes a cluster, which may have had its overrides since before they were refused.
+		if _, err := c.EditOverrides(context.Background(), d.Policy.Name, edit, client.Force()); err != nil {
 			return err
 		}
 	}

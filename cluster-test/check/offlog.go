@@ -143,7 +143,9 @@ func (c *checker) mayDecide(op *Op, banned bool) bool {
 		return doc.Mode == "soft"
 	case api.SourceOpen:
 		unenforcedLocal := doc.OnUnavailable == "local" && doc.Enforcement != "enforce"
-		return isRight && (doc.OnUnavailable == "open" || unenforcedLocal)
+		isEnforced := func(l api.Limit) bool { return l.Enforcement != "shadow" }
+		onTrial := !slices.ContainsFunc(slices.Concat(doc.Limits, doc.Pool), isEnforced) // clients lack the overrides
+		return isRight && (doc.OnUnavailable == "open" || c.setOf(op).IsShadow() || onTrial || unenforcedLocal)
 	case api.SourceLocal:
 		return doc.OnUnavailable == "local"
 	case api.SourceOff:

@@ -25,7 +25,7 @@ func (v *version) player(t *testing.T) string {
 	const dir, program = "cluster-test/compat", "testdata/player"
 	files, err := filepath.Glob("script/*.go")
 	testutil.Must(t, err)
-	// Players never print steps, and this file imports a package whose path differs between releases.
+	// Players never print steps or facts, and this file imports a package whose path differs between releases.
 	files = slices.DeleteFunc(files, func(file string) bool { return file == "script/step_text.go" })
 
 	replace, sum := map[string]string{}, sha256.New()

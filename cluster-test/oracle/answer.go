@@ -96,6 +96,8 @@ func AnswerOf(res *wire.Result, reply *wire.Reply) *Answer {
 		a.Source = api.SourceOverflow
 	} else if set.Enforcement == wire.EnforceOff {
 		a.Source = api.SourceOff
+	} else if set.Source == wire.FromOpen {
+		a.Source = api.SourceOpen
 	}
 	for i, v := range res.Limits {
 		a.Limits = append(a.Limits, api.LimitState{

@@ -58,7 +58,7 @@ func (o *Overrides) Put(doc api.Override, now uint64, format int) bool {
 		return false
 	}
 	// Files and contracts say all that they mean. A ban and a temporary action have no months of their own.
-	isDeclarative := doc.FromFile || doc.Limits != nil && doc.TTL == 0
+	isDeclarative := doc.FromFile && doc.Plan != "" || doc.Limits != nil && doc.TTL == 0
 	if format >= 5 && !isDeclarative && doc.Action != api.ActionBan && !top.isTemporaryAction() {
 		top.StartsOn = cmp.Or(doc.StartsOn, o.billingDay(doc.Key))
 	}

@@ -88,7 +88,7 @@ func (c scene) splitInto(shards int) {
 // requestSplit repeats a split whose outcome is unknown. The client doesn't, even if it has sent it to a node that had just died.
 func requestSplit(ctx context.Context, cl *client.Client, shards int) (err error) {
 	for range 5 {
-		if _, err = cl.Split(ctx, api.SplitRequest{To: shards}); !errors.Is(err, client.ErrOutcomeUnknown) {
+		if _, err = cl.Split(ctx, api.SplitRequest{To: shards, Force: true}); !errors.Is(err, client.ErrOutcomeUnknown) {
 			break
 		}
 	}

@@ -76,7 +76,7 @@ func (n *nemesis) splitShards(request api.SplitRequest) (mend func()) {
 		})
 		c.TakeFromAllTags()
 	})
-	_ = n.request("POST", "/v1/cluster/split", request)
+	_ = n.request("POST", "/v1/cluster/split?force=true", request)
 	return nil
 }
 
@@ -93,7 +93,7 @@ var missedGrowth = fault{"missed-growth", func(n *nemesis) func() {
 	firstNew := n.shardCount() + 1
 	n.awaitGrowth(4*time.Second, func(c api.Cluster) bool {
 		if n.shardCount() < maxShards {
-			_ = n.request("POST", "/v1/cluster/split", api.SplitRequest{To: maxShards})
+			_ = n.request("POST", "/v1/cluster/split?force=true", api.SplitRequest{To: maxShards})
 		}
 		return len(c.Shards) > maxShards && c.PendingSplits == 0
 	})

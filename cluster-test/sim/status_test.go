@@ -161,7 +161,7 @@ func (c scene) harm() {
 func (c scene) grow() {
 	switch c.world.rng.IntN(4) {
 	case 0:
-		_ = c.request("POST", "/v1/cluster/split", api.SplitRequest{To: 2 + c.world.rng.IntN(2)})
+		_ = c.request("POST", "/v1/cluster/split?force=true", api.SplitRequest{To: 2 + c.world.rng.IntN(2)})
 	case 1:
 		c.newNode()
 	case 2:

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/check"
 	"github.com/rlstore/rlstore/internal/util/poll"
 )
@@ -83,14 +84,15 @@ func (c *Caller) override(name string) {
 	c.putOverride(name, o)
 }
 
-// put writes a policy with the Go client or through a random node.
+// put writes a policy with the Go client or through a random node. It forces the edit, because the checkers
+// must cover harmful ones too.
 func (c *Caller) put(p api.Policy) error {
 	return c.w.Journal.edit(check.Edit{Name: p.Name}, func() (_ *api.Policy, err error) {
 		var stored api.Policy
 		if c.rng.IntN(2) == 0 {
-			stored, err = c.cl.PutPolicy(context.Background(), p)
+			stored, err = c.cl.PutPolicy(context.Background(), p, client.Force())
 		} else {
-			path := "/v1/policies/" + url.PathEscape(p.Name)
+			path := "/v1/policies/" + url.PathEscape(p.Name) + "?force=true"
 			err = c.anyNode(6*time.Second).Call(context.Background(), "PUT", path, p, &stored)
 		}
 		return &stored, err
@@ -99,7 +101,7 @@ func (c *Caller) put(p api.Policy) error {
 
 func (c *Caller) delete(name string) {
 	err := c.w.Journal.edit(check.Edit{Name: name, Deletion: true}, func() (*api.Policy, error) {
-		return nil, c.cl.DeletePolicy(context.Background(), name)
+		return nil, c.cl.DeletePolicy(context.Background(), name, client.Force())
 	})
 	if err == nil {
 		c.w.noteEdit(OverrideEdit{Policy: name})

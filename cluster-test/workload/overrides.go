@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 )
 
 // This file sends overrides and bans. Package check reads them from the catalog's log, not from the history.
@@ -22,7 +23,7 @@ func (w *Workload) noteEdit(e OverrideEdit) {
 }
 
 func (c *Caller) putOverride(policy string, o api.Override) {
-	stored, err := c.cl.PutOverride(context.Background(), policy, o)
+	stored, err := c.cl.PutOverride(context.Background(), policy, o, client.Force())
 	if o.Limits = stored.Limits; err == nil { // with their defaults
 		c.w.noteEdit(OverrideEdit{Policy: policy, Put: &o})
 	}

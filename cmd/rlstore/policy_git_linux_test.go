@@ -73,9 +73,12 @@ func TestApplyKeepsEditsMadeWhileItWaitsForConfirmation(t *testing.T) {
 			testutil.Equal(t, "their edit", r.state()[edited], theirs)
 			testutil.Equal(t, "apply stopped: "+messages, code == cli.ExitFailed, stops)
 			testutil.Equal(t, "stray is kept", r.state()["stray"] != "", stops)
+			why := "policy " + name + ": someone changed it"
+			if edited == "stray added" { // the node looks for hazards before it compares revisions
+				why = "deleting policy stray would also delete the override added"
+			}
 			if stops {
-				testutil.Contains(t, "messages", messages, "policy "+name+": someone changed it",
-					"not applied: delete policy stray")
+				testutil.Contains(t, "messages", messages, why, "not applied: delete policy stray")
 			}
 		})
 	}

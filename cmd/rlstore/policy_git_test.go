@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"io"
 	"maps"
 	"math/rand/v2"
 	"net/http"
@@ -19,6 +18,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/policy/policydoc"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
@@ -46,7 +46,7 @@ func newPolicyRepo(t *testing.T, stored string, files map[string]string) *policy
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		switch onChange := r.onChange.Load(); {
 		case req.URL.Path == "/v1/cluster": // the store has no address of its own
-			io.WriteString(w, `{"node_id":"n1"}`)
+			fmt.Fprintf(w, `{"node_id":"n1","format":{"active":%d}}`, header.Newest)
 		case onChange != nil && req.Method != http.MethodGet && req.URL.Path != "/v1/explain":
 			(*onChange)(w, req)
 		default:
@@ -122,8 +122,8 @@ func randomPolicy(rng *rand.Rand, name string) string {
 		return doc
 	}
 	var overrides []string
-	for _, id := range []string{`key: k`, `key: "k*"`, `key: 10.0.0.0/8`, `network: 10.0.0.0/8`,
-		pick(rng, `network: "2001:DB8:0::/32"`, `network: "2001:db8::/32"`)} {
+	for _, id := range []string{`key: k`, `key: "k*"`, `key: "2001:db8::/64"`, `network: 10.0.0.0/8`,
+		pick(rng, `network: "2001:DB8:0::/64"`, `network: "2001:db8::/64"`)} {
 		if rng.IntN(2) == 0 {
 			effect := pick(rng, "action: allow", "action: deny", "action: deny, reason: abuse",
 				"limits: [{rate: 0, per: 1s}]", "limits: ["+pick(rng, limits...)+"]")

@@ -92,7 +92,7 @@ app.post("/billing/:org/payments", async ({ params, body }, response) => {
 // Only overage costs extra. The plan or credits have paid for the other tokens, and rlstore collects what is owed.
 // Store each bill's `endedBy` and pass it as the next bill's `after`, so that no tokens are billed twice even if the
 // billing day moves. `by` sets this bill's `endedBy`. The default is an hour ago. It must be further back than your
-// longest request lasts, because an open reservation is counted at its estimate.
+// longest request lasts, because the export fails while a reservation of its rows is open.
 app.get("/billing/:org/bill", async ({ params, query }, response) => {
   const finished = { endedAfter: query.after, endedBy: query.by ?? new Date(Date.now() - 3_600_000) };
   const rows = query.window ? { window: query.window } : finished;

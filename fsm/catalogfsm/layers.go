@@ -130,10 +130,10 @@ func (o *override) banOver(existing *override) *override {
 	return &top
 }
 
-// keepBillingDay gives doc the day on which its key's months have started so far, unless it has its own. Files are
+// keepBillingDay gives doc the day on which its key's months have started so far, unless it has its own. A file's plans are
 // declarative, and so are permanent limits. A temporary action needs none, because the key keeps what lies beneath.
 func keepBillingDay(doc *api.Override, day int64) {
-	isDeclarative := doc.FromFile || doc.Limits != nil && doc.TTL == 0
+	isDeclarative := doc.FromFile && doc.Plan != "" || doc.Limits != nil && doc.TTL == 0
 	coversAll := doc.Action == api.ActionBan || doc.Action != "" && doc.TTL != 0
 	if !isDeclarative && !coversAll {
 		doc.StartsOn = cmp.Or(doc.StartsOn, day)

@@ -1,6 +1,7 @@
 package catalogfsm
 
 import (
+	"iter"
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
@@ -67,4 +68,28 @@ func (t *overrideTable) page(after string, limit int, now uint64) []api.Override
 		}
 	}
 	return page
+}
+
+// Overrides iterates over all overrides and bans.
+func (p *Policy) Overrides(now uint64) iter.Seq[api.Override] {
+	return func(yield func(api.Override) bool) {
+		for _, t := range []*overrideTable{p.overrides, p.bans} {
+			for _, o := range t.all.from("") {
+				if !yield(o.toAPI(now)) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Exemptions iterates over the overrides that allow all takes.
+func (p *Policy) Exemptions(now uint64) iter.Seq[api.Override] {
+	return func(yield func(api.Override) bool) {
+		for _, o := range p.overrides.all.from("") {
+			if o.action() == api.ActionAllow && !yield(o.toAPI(now)) {
+				return
+			}
+		}
+	}
 }

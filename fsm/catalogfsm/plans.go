@@ -10,7 +10,7 @@ import (
 
 // An override stores only the name of its plan, so editing a plan touches no override.
 
-// assignment has the fields of an [api.Override] with a plan. Others may have a billing day that they have kept, and a ban may be
+// assignment has the fields of an [api.Override] with a plan. Others may have a billing day that they have kept, or be
 // from a file.
 type assignment struct {
 	Plan     string `json:"plan,omitempty"`

@@ -106,3 +106,9 @@ func (m *Meter) WindowAt(wall int64) *Window {
 	m.last = Window{m.calendar.Start(wall), after(1), after(2), after(kept)}
 	return &m.last
 }
+
+// EndAt returns the end of the window that contains a time of day. Unlike [Meter.WindowAt], it changes nothing.
+func (m *Meter) EndAt(wall int64) int64 {
+	end, _ := m.calendar.NthStart(wall, 1)
+	return end
+}

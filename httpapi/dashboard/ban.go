@@ -34,7 +34,7 @@ func banKey(req *pageRequest, policy, key string) (done string, replaced []api.O
 // MissedCallers returns the network that the visitor probably means, if the key is no caller's: an IPv6 address, or a
 // network of several callers. Otherwise, it returns "".
 func (b *bucket) MissedCallers() string {
-	if meant, ok := warnings.MeantNetwork(b.Check, b.Key); ok {
+	if meant, ok := overrides.MeantNetwork(b.Check, b.Key); ok {
 		return meant.String()
 	}
 	return ""
@@ -42,8 +42,8 @@ func (b *bucket) MissedCallers() string {
 
 // MissedRequests says which requests from the key's address a ban would not reach, or returns "".
 func (b *bucket) MissedRequests() string {
-	if missed := warnings.MissedRequests(b.Check, &api.Override{Key: b.Key, Action: api.ActionBan}); missed != nil {
-		return missed[0].String()
+	if missed, ok := warnings.MissedRequests(b.Check, &api.Override{Key: b.Key, Action: api.ActionBan}); ok {
+		return missed.String()
 	}
 	return ""
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/httpapi/dashboard"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/limiter/guard"
@@ -106,7 +107,7 @@ func TestLoginGivesReadersASecureCookieAndStaysOnTheSite(t *testing.T) {
 
 func TestShortenedKeysAppearNowhere(t *testing.T) {
 	f := newFixture(t, 1, config.Config{UIKeyLength: 3})
-	_, err := f.PutOverride(t.Context(), "shop/api", someOverride)
+	_, err := f.PutOverride(t.Context(), "shop/api", someOverride, client.Force())
 	testutil.Must(t, err)
 	_, err = f.Take(t.Context(), "shop/api", "user:7", 1) // user:42 has used nothing of its new limit
 	testutil.Must(t, err)
@@ -127,7 +128,7 @@ func TestKeysAndReasonsCannotReorderOrBreakLines(t *testing.T) {
 	f := newFixture(t, 1, config.Config{})
 	const key, shown = "a\u202eb\u2028c", `a\u202eb\u2028c`
 	o := api.Override{Key: key, Reason: "why\u202e", Limits: []api.Limit{{Rate: 1, Per: api.Duration(time.Hour)}}}
-	_, err := f.PutOverride(t.Context(), "shop/api", o)
+	_, err := f.PutOverride(t.Context(), "shop/api", o, client.Force())
 	testutil.Must(t, err)
 	for range 2 {
 		_, err := f.Take(t.Context(), "shop/api", key, 1)

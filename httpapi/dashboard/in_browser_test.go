@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/server/config"
 )
@@ -66,7 +67,7 @@ func TestSupportUnblocksACustomerWithTheKeyboard(t *testing.T) {
 
 func TestEveryPageFitsAPhone(t *testing.T) {
 	f := newFixture(t, 3, config.Config{})
-	_, err := f.PutOverride(t.Context(), "shop/api", someOverride)
+	_, err := f.PutOverride(t.Context(), "shop/api", someOverride, client.Force())
 	testutil.Must(t, err)
 	long := "{acme}" + strings.Repeat("w", 120)
 	f.put("sale", forSale)

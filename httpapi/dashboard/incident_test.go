@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/server/config"
@@ -88,7 +89,7 @@ func TestAKeysPageSaysWhatWasEditedSinceADenial(t *testing.T) {
 			_, err := f.EditOverrides(t.Context(), p, edit)
 			testutil.Must(t, err)
 		}, "overrides have expired or were edited in a batch, maybe the key's"},
-		{func(p string) { testutil.Must(t, f.DeletePolicy(t.Context(), p)) }, "the policy was deleted"},
+		{func(p string) { testutil.Must(t, f.DeletePolicy(t.Context(), p, client.Force())) }, "the policy was deleted"},
 	} {
 		policy, key := fmt.Sprint("p", i), fmt.Sprint("user", i)
 		f.put(policy, document)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/server/config"
 )
@@ -33,7 +34,7 @@ func TestUsagePages(t *testing.T) {
 		"the override form":         checkTheOverrideFormKeepsTheBillingDayAndInheritsKeep,
 	} {
 		t.Run(name, func(t *testing.T) {
-			defer func() { testutil.Must(t, shared.DeletePolicy(t.Context(), "shop/plan")) }()
+			defer func() { testutil.Must(t, shared.DeletePolicy(t.Context(), "shop/plan", client.Force())) }()
 			check(t, &fixture{t, shared.Client, shared.nodes})
 		})
 	}

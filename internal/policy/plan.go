@@ -43,6 +43,9 @@ func PlanLimits(p *api.Policy, plan string) []api.Limit {
 	return limits
 }
 
+// IsPlanOrBan reports whether o assigns a plan or is a ban.
+func IsPlanOrBan(o *api.Override) bool { return o.Plan != "" || o.Action == api.ActionBan }
+
 // HasClosedLimit reports whether a plan of p has a limit that allows nothing.
 func HasClosedLimit(p *api.Policy) bool {
 	return slices.ContainsFunc(PlanNames(p), func(plan string) bool { return slices.ContainsFunc(PlanLimits(p, plan), allowsNothing) })

@@ -199,7 +199,9 @@ func (n *Node) Machines() []*fsm.Machine { return n.shards }
 func (n *Node) ScanUsage(_ context.Context, policy, _ string) (scan fsm.UsageScan, _ error) {
 	now := n.CatalogTime()
 	for _, shard := range n.shards {
-		scan.Shards = append(scan.Shards, shard.SummarizeUsage(policy, now))
+		summary := shard.SummarizeUsage(policy, now)
+		summary.Unsettled = shard.UnsettledRows(policy, now)
+		scan.Shards = append(scan.Shards, summary)
 	}
 	scan.Read = func(ctx context.Context, q fsm.UsageQuery, visit func([]fsm.Usage) error) error {
 		for _, shard := range n.shards {

@@ -9,6 +9,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -60,6 +61,20 @@ func inTheFuture(q *api.UsageQuery, now int64) error {
 		time.Unix(0, now).UTC().Format(time.RFC3339))
 }
 
+// checkSpanSettled returns an error if the span has a row that still contains a reservation's estimate.
+func (f *filter) checkSpanSettled(scan *fsm.UsageScan) error {
+	for _, shard := range scan.Shards {
+		for i := range shard.Unsettled {
+			if u := &shard.Unsettled[i]; f.matches(u) {
+				return api.NewProblem(api.Conflict, "the row of %.140q that ended at %s has an open reservation, so it "+
+					"would be billed at its estimate; retry when the reservation has been committed or has expired",
+					cmp.Or(u.Key, api.OverflowKey), time.Unix(0, u.End).In(f.zone).Format(time.RFC3339))
+			}
+		}
+	}
+	return nil
+}
+
 // checkSpanKept returns an error if the span has rows that are no longer kept.
 func (f *filter) checkSpanKept(p *catalogfsm.Policy, limits []wire.Limit) error {
 	anyKept := false
@@ -106,9 +121,9 @@ func (f *filter) billingDays(p *catalogfsm.Policy, l wire.Limit) []uint8 {
 	if isMonthly := l.PerNS == 0; !isMonthly || f.Key != "" {
 		return days
 	}
-	for _, o := range p.OverrideList("", math.MaxInt32-1, 0).Overrides {
+	for o := range p.Overrides(0) {
 		for layer := &o; layer != nil; layer = layer.Then {
-			if day := uint8(layer.StartsOn); day != 0 && !slices.Contains(days, day) {
+			if day := uint8(policy.BillingDay(layer)); day != 0 && !slices.Contains(days, day) {
 				days = append(days, day)
 			}
 		}

@@ -1,10 +1,12 @@
 package usage_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -65,4 +67,20 @@ func TestAnEmptyFilterListsNobody(t *testing.T) {
 	for _, name := range strings.Fields("key tag prefix search limit_name above window ended_after ended_by") {
 		s.want(name+"=", "error: "+name+" is empty")
 	}
+}
+
+func TestAnExportWaitsForTheReservationsOfItsRows(t *testing.T) {
+	s := newStore(t, monthly)
+	s.take("b", 1)
+	s.Advance(31*day - time.Minute)
+	var reserved api.ReservationResponse
+	body := s.must("POST", "/v1/reservations", `{"policy":"plan","key":"a","cost":90}`)
+	testutil.Must(t, json.Unmarshal([]byte(body), &reserved))
+	s.Advance(2 * time.Minute)
+	s.must("POST", "/v1/reservations", `{"policy":"plan","key":"b","cost":5}`)
+	s.wantNoExport("ended_after=2026-01-01", "open reservation")
+	s.want("ended_after=2026-01-01&key=b", "b m 1/100 Jan1-Feb1")
+
+	s.must("POST", "/v1/reservations/"+reserved.ReservationID+"/commit", `{"cost":2}`)
+	s.want("ended_after=2026-01-01", "a m 2/100 Jan1-Feb1, b m 1/100 Jan1-Feb1")
 }

@@ -74,7 +74,7 @@ func newFilter(catalog *catalogfsm.View, q api.UsageQuery, scan *fsm.UsageScan) 
 	}
 	limits, err := f.selectLimits()
 	if f.span != nil && err == nil {
-		err = f.checkSpanKept(p, limits)
+		err = cmp.Or(f.checkSpanKept(p, limits), f.checkSpanSettled(scan))
 	}
 	if err != nil || anyWindow {
 		return f, err

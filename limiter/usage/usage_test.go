@@ -171,7 +171,7 @@ func TestUsageFollowsEdits(t *testing.T) {
 func TestAShortOverrideLeavesTheMonthsUsageAlone(t *testing.T) {
 	s := newStore(t, monthly)
 	s.take("a", 30)
-	s.must("PUT", "/v1/policies/plan/overrides",
+	s.must("PUT", "/v1/policies/plan/overrides?force=true",
 		"{key: a, ttl: 1h, limits: [{name: m, algorithm: fixed_window, rate: 500, per: 2s}]}")
 	s.Advance(day)
 	s.take("a", 1)
@@ -305,7 +305,7 @@ func TestAKeyHasOneRowAlthoughAPoolComesAndGoes(t *testing.T) {
 	s := newStore(t, monthly)
 	for _, doc := range []string{monthly + "\npool: [{name: pool, rate: 1000, per: 1s}]", monthly, monthly} {
 		s.take("a", 30)
-		s.must("PUT", "/v1/policies/plan", doc)
+		s.must("PUT", "/v1/policies/plan?force=true", doc)
 	}
 	s.want("above=80%25", "a m 90/100 Jan1-Feb1")
 }
@@ -329,7 +329,7 @@ func TestRefundsResetsAndImportsReachTheUsageFromBeforeAPool(t *testing.T) {
 		s.take(key, 30)
 	}
 	s.Advance(time.Second)
-	s.must("PUT", "/v1/policies/plan", monthly+"\npool: [{name: pool, rate: 1000, per: 1s}]")
+	s.must("PUT", "/v1/policies/plan?force=true", monthly+"\npool: [{name: pool, rate: 1000, per: 1s}]")
 	s.must("POST", "/v1/refund", `{"policy":"plan","key":"a","receipt":"`+d.Receipt+`"}`)
 	s.must("POST", "/v1/reset", `{"policy":"plan","key":"b","keep_usage":false}`)
 	s.must("POST", "/v1/usage", `{"policy":"plan","usage":[{"key":"c","used":7}]}`)
@@ -362,7 +362,7 @@ func TestAJobThatListsThePreviousWindowGetsEachTokenOnce(t *testing.T) {
 				}
 				if s.Advance(time.Hour); n == editOn {
 					doc = docs[1]
-					s.must("PUT", "/v1/policies/plan", doc)
+					s.must("PUT", "/v1/policies/plan?force=true", doc)
 				}
 				s.Advance(23 * time.Hour)
 			}

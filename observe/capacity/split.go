@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
@@ -27,13 +28,13 @@ const (
 	mebibyte  = 1 << 20
 )
 
-// SplitWarnings says who has less room in after. Only a dry run calls measure, because that can take seconds.
+// SplitWarnings says who has less room in after. It calls measure only for a dry run, because that can take seconds.
 func SplitWarnings(
 	before, after *catalogfsm.View, req *api.SplitRequest, affordable api.Bytes, measure func() ([]fsm.Footprint, error),
 ) (warnings []string) {
 	if req.DryRun {
 		footprints, err := measure()
-		warnings = crowdingWarnings(before, after, affordable, footprints)
+		warnings = crowdingWarnings(before, after, affordable, footprints, isCrowding)
 		if err != nil {
 			warnings = append(warnings, "could not check that all keys will still fit into bucket-memory and max_keys: "+
 				api.AsProblem(err).Detail)
@@ -44,9 +45,19 @@ func SplitWarnings(
 		maxKeysWarnings(after, req), retryMemoryWarnings(before, after, raise))
 }
 
-// crowdingWarnings names the policies whose present keys would fill a shard's share of a bound, or come close.
+// CheckSplit refuses a split after which the present keys would leave new ones no room. If a shard can't be measured,
+// it returns that error, because a split can't be undone.
+func CheckSplit(before, after *catalogfsm.View, affordable api.Bytes, measure func() ([]fsm.Footprint, error)) error {
+	footprints, err := measure()
+	if full := crowdingWarnings(before, after, affordable, footprints, becomesFull); full != nil {
+		return api.Refuse("after the split, %s", strings.Join(full, ". Also, "))
+	}
+	return err
+}
+
+// crowdingWarnings names the policies whose present keys would get too little of a shard's share of a bound.
 func crowdingWarnings(before, after *catalogfsm.View, affordable api.Bytes,
-	footprints []fsm.Footprint) (warnings []string) {
+	footprints []fsm.Footprint, isCrowding func(was, will float64) bool) (warnings []string) {
 	had := roomsIn(before, footprints, func(f *fsm.Footprint) uint32 { return f.Parent })
 	gets := roomsIn(after, footprints, func(f *fsm.Footprint) uint32 { return f.Shard })
 	var all []Warning
@@ -70,10 +81,11 @@ func crowdingWarnings(before, after *catalogfsm.View, affordable api.Bytes,
 // isCrowding reports whether a split is to blame for a shortage. A fill of 1 means that no new key has room.
 // Keys without tags spread a little unevenly, which only matters at the very end.
 func isCrowding(was, will float64) bool {
-	becomesFull := was < 1 && will >= 1
 	comesClose := will >= 0.5 && will >= 1.5*was
-	return becomesFull || comesClose
+	return becomesFull(was, will) || comesClose
 }
+
+func becomesFull(was, will float64) bool { return was < 1 && will >= 1 }
 
 type policyInShard struct {
 	policy string

@@ -188,6 +188,7 @@ func (s Shard) summarize(policy string) ShardSummary {
 		Time: now, Buckets: stats.Buckets, LastRestoreID: stats.LastRestoreID, PendingRestoreID: stats.PendingRestoreID,
 		Usage: s.Machine.SummarizeUsage(policy, now),
 	}
+	summary.Usage.Unsettled = s.Machine.UnsettledRows(policy, now)
 	summary.Index = stats.Index
 	summary.Slots = s.Machine.Stats().Slots // read again, so that a fork in between is noticed
 	return summary

@@ -12,23 +12,6 @@ import (
 	"github.com/rlstore/rlstore/snapshot"
 )
 
-// entryKinds has the names of the kinds in fsm/entry.go.
-
-// String describes the fact, and decodes its data.
-func (f Fact) String() string {
-	switch f.Name {
-	case Reply:
-		return "reply: " + describeReply(f.Data)
-	case SnapshotBytes:
-		return "snapshot:" + describeSnapshot(f.Data)
-	case Chunk:
-		return fmt.Sprintf("chunk for shard %d:%s", f.Shard, describeSnapshot(f.Data))
-	case SwitchEntry:
-		return "switches: " + describeEntry(f.Data)
-	}
-	return f.Name + ": " + string(f.Data)
-}
-
 // Equal reports whether two facts are the same, byte for byte.
 func (f Fact) Equal(other Fact) bool {
 	return f.Name == other.Name && f.Shard == other.Shard && bytes.Equal(f.Data, other.Data)

@@ -17,6 +17,21 @@ var entryKinds = map[uint8]string{
 	8: "purge", 9: "gap", 10: "fork", 11: "webhook", 12: "acks", 13: "synced ops", 14: "secret",
 }
 
+// String describes the fact, and decodes its data.
+func (f Fact) String() string {
+	switch f.Name {
+	case Reply:
+		return "reply: " + describeReply(f.Data)
+	case SnapshotBytes:
+		return "snapshot:" + describeSnapshot(f.Data)
+	case Chunk:
+		return fmt.Sprintf("chunk for shard %d:%s", f.Shard, describeSnapshot(f.Data))
+	case SwitchEntry:
+		return "switches: " + describeEntry(f.Data)
+	}
+	return f.Name + ": " + string(f.Data)
+}
+
 // String describes the step, and decodes its data.
 func (s Step) String() string {
 	data, p, changes := s.Data, s.Policy, s.Changes

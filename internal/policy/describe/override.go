@@ -37,13 +37,29 @@ func Layer(o *api.Override) string {
 
 // LiftCommand returns the command that lifts a ban. policy may name the anonymous part of a policy.
 func LiftCommand(policy string, ban *api.Override) string {
+	return RemoveCommand(policy, api.OverrideID{Key: ban.Key, Network: ban.Network, Action: api.ActionBan})
+}
+
+// RemoveCommand is like [LiftCommand] for any override.
+func RemoveCommand(policy string, id api.OverrideID) string {
 	policy, _ = api.CutAnonymous(policy)
-	switch command := "rlstore policy override rm " + policy; {
-	case ban.Network != "":
-		return command + " --network " + ban.Network + " --action ban"
-	case strings.HasPrefix(ban.Key, "-"):
-		return command + " --action ban -- " + safetext.ShellWord(ban.Key)
-	default:
-		return command + " " + safetext.ShellWord(ban.Key) + " --action ban"
+	command, action := "rlstore policy override rm "+policy, ""
+	if id.Action != "" {
+		action = " --action " + id.Action
 	}
+	switch {
+	case id.Network != "":
+		return command + " --network " + id.Network + action
+	case strings.HasPrefix(id.Key, "-"):
+		return command + action + " -- " + safetext.ShellWord(id.Key)
+	}
+	return command + " " + safetext.ShellWord(id.Key) + action
+}
+
+// Subject names an override or a ban in a message.
+func Subject(id api.OverrideID) string {
+	if id.Action == api.ActionBan {
+		return "ban of " + id.String()
+	}
+	return "override " + id.String()
 }

@@ -36,18 +36,18 @@ func Dropped(p *api.Policy, before, after *api.Override) []string {
 		}
 		after = &api.Override{Limits: limits}
 	}
-	return DroppedLimits(chargedLimits(p, before), chargedLimits(p, after))
+	return DroppedLimits(ChargedLimits(p, before), ChargedLimits(p, after))
 }
 
-// chargedLimits returns the limits that a key with the override o is charged to whenever it isn't denied.
-func chargedLimits(p *api.Policy, o *api.Override) []api.Limit {
+// ChargedLimits returns the limits that a key with the override o is charged to whenever it isn't denied.
+func ChargedLimits(p *api.Policy, o *api.Override) []api.Limit {
 	switch {
 	case o == nil:
 		return p.Limits
 	case o.Action == api.ActionAllow:
 		return nil
 	case o.Action != "":
-		return chargedLimits(p, o.Then)
+		return ChargedLimits(p, o.Then)
 	}
 	return policy.InheritedLimitsOf(p, o)
 }

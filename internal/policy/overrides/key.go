@@ -29,6 +29,17 @@ func Current(x *api.Explanation, id api.OverrideID) *api.Override {
 	return nil
 }
 
+// Applying is like [Current], but for the id of a ban, it returns that ban or nil.
+func Applying(x *api.Explanation, id api.OverrideID) *api.Override {
+	if id.Action != api.ActionBan {
+		return Current(x, id)
+	}
+	if i := slices.IndexFunc(x.Bans, func(ban api.Override) bool { return ban.ID() == id }); i >= 0 {
+		return &x.Bans[i]
+	}
+	return nil
+}
+
 // Base returns the layer whose limits an explained key has, even under a ban or a temporary action, or nil.
 func Base(x *api.Explanation) *api.Override {
 	if x.Override != nil && x.Override.Action == "" {

@@ -25,10 +25,29 @@ type Index struct {
 
 // NewIndex indexes the overrides of a list that have an action.
 func NewIndex(list []api.Override, action string) Index {
+	return indexOf(list, func(o *api.Override) bool { return o.Action == action })
+}
+
+// Lookup returns a function like [Applying] for a list of all overrides and bans of a policy.
+func Lookup(list []api.Override) func(api.OverrideID) *api.Override {
+	bans, others := indexOf(list, IsBan), indexOf(list, func(o *api.Override) bool { return !IsBan(o) })
+	return func(id api.OverrideID) *api.Override {
+		keys := &api.Override{Key: id.Key, Network: id.Network}
+		if id.Action != api.ActionBan {
+			return others.Covering(keys)
+		}
+		if ban := bans.Covering(keys); ban != nil && ban.ID() == id {
+			return ban
+		}
+		return nil
+	}
+}
+
+func indexOf(list []api.Override, includes func(*api.Override) bool) Index {
 	x := Index{map[string]*api.Override{}, map[string]*api.Override{}, map[netip.Prefix]*api.Override{}}
 	for i := range list {
 		o := &list[i]
-		if o.Action != action {
+		if !includes(o) {
 			continue
 		}
 		prefix, isPattern := api.CutPattern(o.Key)

@@ -26,6 +26,10 @@ type checker struct {
 	creditHeir *yaml.Node  // see [checker.findCreditHeir]
 	rateAdvice string      // ends the error about a missing rate
 
+	// A policy file may have an override that [ZeroedAdvice] describes, since the cluster may already store it as a deny.
+	acceptsZeroed bool
+	zeroed        []api.OverrideID
+
 	errs  []api.FieldError
 	trial bool // the document is a corrected copy; see [yamltext.Check]
 }

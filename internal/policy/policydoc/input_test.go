@@ -71,9 +71,8 @@ func TestAdviceForUnclearValuesWorks(t *testing.T) {
 		{"per: 1s, rate: %s", "010", "10"},
 		{"rate: 1, per: %s", "60", "60s or 60ms"},
 		{"rate: 1, per: %s", "86400000", "86400000ms"},
-		{"rate: 1, per: %s", "1M", "1m or 30d"},
+		{"rate: 1, per: %s", "1M", "1m or month"},
 		{"rate: 1, per: %s", "1,5h", "1.5h"},
-		{"rate: 1, per: %s", "month", "30d"},
 		{"rate: 1, per: %s", "year", "365d"},
 		{window, "1M", "1m or month"},
 		{window, "604800", "604800s"},
@@ -151,8 +150,7 @@ func TestInvisibleCausesAreNamedAndTheirAdviceWorks(t *testing.T) {
 		{"a/b", `"a\/b"`, 5, "backslash"},
 		{"- rate", "– rate", 9, "en dash"},
 		{"mode: ", "mode： ", 6, "full-width"},
-		{"name: a", "\ufeffname: a", 5, "byte order mark"},
-		{"---", "\ufeff---", 3, "byte order mark"},
+		{"name: a", "name: \ufeffa", 5, "byte order mark"},
 		{"auto", "auto\x1a", 6, "control character"},
 		{"name: first", "```yaml\nname: first", 1, "Markdown"},
 		{"mode", "// why\nmode", 6, "// comments"},
@@ -182,16 +180,16 @@ func TestOnlyEachDocumentOfAFileMustBeSmall(t *testing.T) {
 	for ; file.Len() <= yamltext.MaxDocumentBytes; count++ {
 		fmt.Fprintf(&file, "---\nkey: %0200dk\nlimits: [{rate: 1, per: 1s}]\n", count)
 	}
-	list, _, errs := OverridesOf(nil).ParseFile([]byte(file.String()))
+	list, errs := OverridesOf(nil).ParseFile([]byte(file.String()))
 	testutil.Equal(t, "errors", formatErrors(errs), "")
 	testutil.Equal(t, "overrides", len(list), count)
 
 	// If the parser saw this document, it would report a syntax error.
-	_, _, errs = OverridesOf(nil).ParseFile([]byte("# first\n---\n" + strings.Repeat("]", yamltext.MaxDocumentBytes)))
+	_, errs = OverridesOf(nil).ParseFile([]byte("# first\n---\n" + strings.Repeat("]", yamltext.MaxDocumentBytes)))
 	if got := formatErrors(errs); !strings.HasPrefix(got, "2 : the document is 1048580 bytes; the maximum is 1048576") {
 		t.Errorf("got %s", got)
 	}
-	_, _, errs = OverridesOf(nil).ParseFile([]byte(strings.Repeat("---\na\n", 100_000)))
+	_, errs = OverridesOf(nil).ParseFile([]byte(strings.Repeat("---\na\n", 100_000)))
 	testutil.Equal(t, "the last of many errors", errs[len(errs)-1].Message, "and at least 900 more errors")
 }
 
@@ -205,11 +203,11 @@ func TestAFileOfOverridesMayBeAList(t *testing.T) {
 			list = append(list, "- key: "+key+"\n  action: deny\n")
 			json = append(json, `{"key":"`+key+`","action":"deny"}`)
 		}
-		want, _, _ := OverridesOf(nil).ParseFile([]byte(strings.Join(documents, "---\n")))
+		want, _ := OverridesOf(nil).ParseFile([]byte(strings.Join(documents, "---\n")))
 		testutil.Equal(t, "overrides", len(want), count)
 		check := func(file, wantErrors string) {
 			t.Helper()
-			got, _, errs := OverridesOf(nil).ParseFile([]byte(file))
+			got, errs := OverridesOf(nil).ParseFile([]byte(file))
 			if text := formatErrors(errs); !strings.Contains(text, wantErrors) || (wantErrors == "") != (errs == nil) {
 				t.Errorf("%d items: got the errors %q, want %q", count, text, wantErrors)
 			} else if errs == nil && !reflect.DeepEqual(got, want) {

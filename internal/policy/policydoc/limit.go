@@ -115,6 +115,8 @@ func (c *checker) readLimit(n *yaml.Node, path string) api.Limit {
 	}
 	if v := fields["algorithm"]; v != nil {
 		l.Algorithm = c.readChoice(v, path+".algorithm", policy.Algorithms)
+	} else if per := fields["per"]; per != nil && (human.IsMonth(per.Value) || per.Value == "1M") {
+		l.Algorithm = api.AlgorithmFixedWindow // no other algorithm has months; for 1M, readPer then suggests one
 	}
 	if v := fields["unit"]; v != nil {
 		if l.Unit, ok = c.readText(v, path+".unit"); ok && !policy.IsNamePart(strings.ToLower(l.Unit)) {
@@ -289,7 +291,7 @@ func (c *checker) readPer(n *yaml.Node, path string, calendar bool) (per api.Dur
 		return api.Month, false
 	case isMonth:
 		c.errorf(n, path, "months differ in length, so only a limit with algorithm: fixed_window can use month; "+
-			"write 30d")
+			"use that algorithm")
 		return 0, false
 	case calendar:
 		_, err := human.Duration(n.Value)

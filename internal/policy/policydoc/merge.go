@@ -94,7 +94,7 @@ func Merge(p *api.Policy, base *api.Override, changes []map[string]any) ([]api.L
 		maps.Copy(docs[i], change)
 	}
 	doc, _ := json.Marshal(map[string]any{"key": "any", "limits": docs}) // only strings and numbers
-	merged, errs := OverridesOf(func() *api.Policy { return p }).Parse(doc)
+	merged, errs := (&checker{policy: func() *api.Policy { return p }, acceptsZeroed: true}).parseOverride(doc)
 	if len(errs) > 0 { // its line and index are those of a document that the caller hasn't written
 		field := errs[0].Path
 		for i, name := range names {

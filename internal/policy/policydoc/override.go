@@ -1,7 +1,6 @@
 package policydoc
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"regexp"
@@ -48,7 +47,10 @@ func ParseOverride(doc []byte) (api.Override, []api.FieldError) { return Overrid
 // Parse reads one override in YAML or JSON. It returns the normalized override,
 // without the fields that the server sets, or all errors.
 func (of OverridesOf) Parse(doc []byte) (api.Override, []api.FieldError) {
-	c := checker{policy: of}
+	return (&checker{policy: of}).parseOverride(doc)
+}
+
+func (c *checker) parseOverride(doc []byte) (api.Override, []api.FieldError) {
 	var o api.Override
 	c.readSingle(doc, "override", func(n *yaml.Node) { o = c.readOverride(n) })
 	if len(c.errs) > 0 {
@@ -58,8 +60,8 @@ func (of OverridesOf) Parse(doc []byte) (api.Override, []api.FieldError) {
 }
 
 // ParseFile reads a file of overrides of one policy, in a list or separated by "---". It returns all
-// overrides or all errors. zeroed names those that have become deny because one of their several limits has rate 0.
-func (of OverridesOf) ParseFile(file []byte) (list []api.Override, zeroed []api.OverrideID, _ []api.FieldError) {
+// overrides or all errors.
+func (of OverridesOf) ParseFile(file []byte) (list []api.Override, _ []api.FieldError) {
 	c := checker{acceptsLists: true, policy: of}
 	c.readFile(file, "key", func(n *yaml.Node) string {
 		o := c.readOverride(n)
@@ -67,31 +69,15 @@ func (of OverridesOf) ParseFile(file []byte) (list []api.Override, zeroed []api.
 			c.advise(`. If this is CSV, drop its header and write each row as: - {key: "acme", plan: pro}`)
 		}
 		list = append(list, o)
-		if o.Action == api.ActionDeny && hasSeveralLimits(n) {
-			zeroed = append(zeroed, o.ID())
-		}
 		if o.Action == api.ActionBan { // it may stand beside an override of the same key
 			return o.ID().String() + " (ban)"
 		}
 		return o.ID().String()
 	})
 	if len(c.errs) > 0 {
-		return nil, nil, c.errors()
+		return nil, c.errors()
 	}
-	return list, zeroed, nil
-}
-
-// IsZeroed reports whether o, which was parsed from doc, has become deny because one of its several limits has rate 0.
-func IsZeroed(o *api.Override, doc []byte) (isZeroed bool) {
-	if o.Action == api.ActionDeny && bytes.Contains(doc, []byte("limits")) {
-		new(checker).readSingle(doc, "override", func(n *yaml.Node) { isZeroed = hasSeveralLimits(n) })
-	}
-	return isZeroed
-}
-
-func hasSeveralLimits(override *yaml.Node) bool {
-	i := slices.Index(override.Content, findField(override, "limits"))
-	return i >= 0 && len(override.Content[i+1].Content) > 1
+	return list, nil
 }
 
 // ParseList reads the elements of a JSON list of overrides. path is the list's name in errors. It returns
@@ -132,12 +118,9 @@ func (c *checker) readOverride(n *yaml.Node) (o api.Override) {
 	} else if _, ok := fields["plan"]; ok {
 		c.readAssignment(fields, &o)
 	} else {
-		o.Limits, o.Action = c.readOverrideEffect(n, fields)
+		o.Limits, o.Action = c.readOverrideEffect(n, fields, o.ID())
 		if v := fields["starts_on"]; v != nil {
 			c.errorf(v, "starts_on", "this field only works with plan; without one, put it into a limit with per: month")
-		}
-		if v := fields["from_file"]; v != nil && o.Action == api.ActionBan {
-			o.FromFile = c.readBool(v, "from_file")
 		}
 	}
 	if v := fields["reason"]; v != nil {
@@ -153,6 +136,9 @@ func (c *checker) readOverride(n *yaml.Node) (o api.Override) {
 	}
 	if v := fields["then"]; v != nil && findField(v, "revision") == nil { // otherwise, it is from a response
 		o.Then = c.readThen(v, fields)
+	}
+	if v := fields["from_file"]; v != nil && !o.Merge {
+		o.FromFile = c.readBool(v, "from_file") && (policy.IsPlanOrBan(&o) || !o.IsTemporary())
 	}
 	if v := fields["expires_in_ms"]; v != nil {
 		c.errorf(v, "expires_in_ms", "only the server sets this field; use ttl, such as 720h")
@@ -204,7 +190,7 @@ func (c *checker) readNetwork(n *yaml.Node) string {
 }
 
 // readOverrideEffect reads the limits or the action.
-func (c *checker) readOverrideEffect(n *yaml.Node, fields fieldMap) (limits []api.Limit, action string) {
+func (c *checker) readOverrideEffect(n *yaml.Node, fields fieldMap, id api.OverrideID) (_ []api.Limit, action string) {
 	list := fields["limits"]
 	if v, ok := fields["action"]; ok {
 		if list != nil {
@@ -232,8 +218,19 @@ func (c *checker) readOverrideEffect(n *yaml.Node, fields fieldMap) (limits []ap
 			c.readLimit(v, at)
 		}
 	}
+	switch {
+	case !slices.ContainsFunc(list.Content, func(limit *yaml.Node) bool { return !deniesAll(limit) }):
+	case c.acceptsZeroed:
+		c.zeroed = append(c.zeroed, id)
+	default:
+		c.errorf(list, "limits", "%s", ZeroedAdvice)
+	}
 	return nil, api.ActionDeny
 }
+
+// ZeroedAdvice explains why an override can't have the rate 0 in only some of its limits.
+const ZeroedAdvice = "the rate 0 in an override would deny every take, whatever its other limits say; " +
+	"to close one limit, give it the rate 0 in a plan, and to deny all takes, use the action deny"
 
 // findCreditHeir returns the limit of an override that has no allowance because it relies on credits, or nil.
 func (c *checker) findCreditHeir(list *yaml.Node) *yaml.Node {

@@ -17,7 +17,7 @@ import (
 func (c *checker) readPermanentOverrides(n *yaml.Node) []api.Override {
 	switch {
 	case n.ShortTag() == "!!null": // such as a list whose entries are all commented out
-		c.errorf(n, "overrides", "the list is missing; write overrides: [] to remove all permanent overrides, "+
+		c.errorf(n, "overrides", "the list is missing; write overrides: [] to remove those that a file has set, "+
 			"or remove the field to leave them as they are")
 		return nil
 	case n.Kind != yaml.SequenceNode:
@@ -45,6 +45,7 @@ func (c *checker) longOverrides(docs *[]Doc) *yamltext.LongList {
 		d := &(*docs)[docCount-1]
 		first, next = next, next+len(n.Content)
 		d.Overrides = c.appendPermanent(d.Overrides, n, first, lines)
+		d.Zeroed, c.zeroed = append(d.Zeroed, c.zeroed...), nil
 	}
 	return &yamltext.LongList{Field: "overrides", Check: c.asCheck(read), Advice: "If one policy has that many " +
 		`overrides, list them in YAML with a line that begins with "- " for each, ` +
@@ -70,7 +71,7 @@ func (c *checker) appendPermanent(list []api.Override, n *yaml.Node, offset int,
 			if o.Merge {
 				c.errorf(item, "merge", "an override in a policy file must be complete; remove this and list all limits")
 			}
-			o.FromFile = o.Plan != "" || o.Action == api.ActionBan
+			o.FromFile = true
 			id := o.ID()
 			if first, ok := lines[id]; ok {
 				c.errorf(item, "", "duplicate override for %s, also defined on line %d", quote(id.String()), first)

@@ -212,7 +212,4 @@ func (c *checker) readAssignment(fields fieldMap, o *api.Override) {
 	if v := fields["starts_on"]; v != nil {
 		o.StartsOn, _ = c.readWholeNumber(v, "starts_on", 31)
 	}
-	if v := fields["from_file"]; v != nil {
-		o.FromFile = c.readBool(v, "from_file")
-	}
 }

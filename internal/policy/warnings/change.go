@@ -35,7 +35,7 @@ func (c *Change) Learn(x *api.Explanation) {
 // Compare completes a write from the explanations before and after it.
 func (c *Change) Compare(before, after *api.Explanation) {
 	if c.ID.Action == api.ActionBan {
-		c.Old, c.Stored = banIn(before, c.ID), cmp.Or(banIn(after, c.ID), c.Stored)
+		c.Old, c.Stored = overrides.Applying(before, c.ID), cmp.Or(overrides.Applying(after, c.ID), c.Stored)
 		return
 	}
 	c.Learn(before)
@@ -43,13 +43,6 @@ func (c *Change) Compare(before, after *api.Explanation) {
 	if stored := overrides.Current(after, c.ID); stored != nil && stored.ID() == c.ID {
 		c.Stored = stored
 	}
-}
-
-func banIn(x *api.Explanation, id api.OverrideID) *api.Override {
-	if i := slices.IndexFunc(x.Bans, func(ban api.Override) bool { return ban.ID() == id }); i >= 0 {
-		return &x.Bans[i]
-	}
-	return nil
 }
 
 // Removal returns the change that removes an override, from an explanation before it. ok is false for a ban, or if

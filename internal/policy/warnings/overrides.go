@@ -8,12 +8,11 @@ import (
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policy/describe"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
-	"github.com/rlstore/rlstore/internal/text/human"
 	"github.com/rlstore/rlstore/internal/util/safetext"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// OfApplied returns all warnings about changes that a program has made, apart from [ZeroRates]. Each write needs Stored.
+// OfApplied returns all warnings about changes that a program has made. Each write needs Stored.
 // So they name only what has really ended, and leave out routine edits, such as a trial that becomes permanent.
 func OfApplied(p *api.Policy, changes []Change) []Warning {
 	for i := range changes {
@@ -22,15 +21,15 @@ func OfApplied(p *api.Policy, changes []Change) []Warning {
 	return append(Losses(p, changes), OfOverrides(p, changes)...)
 }
 
-// OfOverrides returns the warnings about changes of p's overrides, apart from [Losses] and [ZeroRates]. If the policy is
+// OfOverrides returns the warnings about changes of p's overrides, apart from [Losses]. If the policy is
 // unknown, p has only its name.
 func OfOverrides(p *api.Policy, changes []Change) (list []Warning) {
 	for _, c := range changes {
 		if c.New == nil {
 			continue
 		}
-		if missed := MissedRequests(p.Check, c.New); missed != nil {
-			list = append(list, missed[0].about("policy "+p.Name))
+		if missed, ok := MissedRequests(p.Check, c.New); ok {
+			list = append(list, missed.about("policy "+p.Name))
 			break // the others would get the same
 		}
 	}
@@ -43,38 +42,20 @@ func OfOverrides(p *api.Policy, changes []Change) (list []Warning) {
 }
 
 func ofWrite(p *api.Policy, c Change) []Warning {
-	list := missedCallers(p, c.New)
-	if human.IsRounded(c.New.Key) {
-		list = append(list, warn("the key %s looks like a number that a spreadsheet has rounded", c.New.Key))
-	}
 	if c.Stored != nil && overrides.KeptLongerBan(c.New, c.Stored) {
-		return append(list, warn("%s keeps its longer %s", safetext.Line(c.ID.String()), describe.Layer(c.Stored)).
-			remedy("to shorten that, lift it first"))
+		return []Warning{warn("%s keeps its longer %s", safetext.Line(c.ID.String()), describe.Layer(c.Stored)).
+			remedy("to shorten that, lift it first")}
 	}
-	list = slices.Concat(list, lostLayers(p, c), lostBillingDay(c), neighbors(p.Name, c))
+	list := slices.Concat(lostLayers(p, c), lostBillingDay(c), neighbors(p.Name, c))
 	if len(p.Limits) == 0 || len(c.New.Limits) == 0 {
 		return list
 	}
-	list = slices.Concat(list, missingLimits(p, c), startDay(p, c), lostWindow(p, c))
+	list = slices.Concat(list, missingLimits(p, c), lostWindow(p, c))
 	if policy.HasCredits(p) && policy.CreditHeir(p, c.New.Limits) < 0 {
 		list = append(list, warn("%s no longer spends credits, because the override lacks the fixed_window "+
 			"limit that has them", c.ID))
 	}
 	return list
-}
-
-// ZeroRates warns about overrides that deny everything because one of their limits has rate 0.
-func ZeroRates(ids []api.OverrideID) []Warning {
-	var names []string
-	for _, id := range ids {
-		names = append(names, id.String())
-	}
-	if names == nil {
-		return nil
-	}
-	const advice = "to close only one limit, give it the rate 0 in one of the policy's plans, and use %s"
-	return []Warning{warn("rate=0 in an override denies every take of %s, whatever the other limits say",
-		safetext.Line(describe.Some(names))).remedy(advice, "the field plan").command(advice, "--plan")}
 }
 
 // missingLimits warns about limits of the policy that an override drops, and about limits that it renames.
@@ -91,9 +72,9 @@ func missingLimits(p *api.Policy, c Change) (list []Warning) {
 	}
 	switch {
 	case old != nil && len(old.Limits) > 0: // the counts are under the names of the old override
-		list = append(list, renamedLimits(Subject(c.ID), old.Limits, c.New.Limits)...)
+		list = append(list, renamedLimits(describe.Subject(c.ID), old.Limits, c.New.Limits)...)
 	case !drops:
-		list = append(list, renamedLimits(Subject(c.ID), p.Limits, c.New.Limits)...)
+		list = append(list, renamedLimits(describe.Subject(c.ID), p.Limits, c.New.Limits)...)
 	}
 	return list
 }
@@ -154,34 +135,12 @@ func neighbors(policy string, c Change) (list []Warning) {
 	name := c.ID.String()
 	if c.Ban != nil {
 		list = append(list, warn("%s stays banned", safetext.Line(name)).
-			remedy("to end that, lift the %s", safetext.Line(Subject(c.Ban.ID()))).
+			remedy("to end that, lift the %s", safetext.Line(describe.Subject(c.Ban.ID()))).
 			command("to lift the ban, run: %s", describe.LiftCommand(policy, c.Ban)))
 	}
 	if len(c.Served) > 0 {
 		list = append(list, warn("deny doesn't cover the keys in %s that have overrides of their own: %s",
 			safetext.Line(name), safetext.Line(describe.Some(c.Served))).remedy("to cover them, use the action ban"))
-	}
-	return list
-}
-
-// startDay warns if a month of an override starts on the 1st, but the policy's month doesn't.
-func startDay(p *api.Policy, c Change) (list []Warning) {
-	if c.New.IsTemporary() && c.Day != 0 { // temporary limits keep the key's day
-		return nil
-	}
-	for _, l := range c.New.Limits {
-		if l.Per != api.Month || l.StartsOn != 0 {
-			continue
-		}
-		i := slices.IndexFunc(p.Limits, func(m api.Limit) bool { return m.Per == api.Month && m.Name == l.Name })
-		if i < 0 {
-			i = slices.IndexFunc(p.Limits, func(m api.Limit) bool { return m.Per == api.Month })
-		}
-		if i >= 0 && p.Limits[i].StartsOn > 1 {
-			day := p.Limits[i].StartsOn
-			list = append(list, warn("override %s: the month of limit %q starts on day 1, but the policy's starts on "+
-				"day %d", c.ID, l.Name, day).remedy("to keep that day, set starts_on to %d in the override", day))
-		}
 	}
 	return list
 }
@@ -196,7 +155,7 @@ func lostWindow(p *api.Policy, c Change) (list []Warning) {
 		if wire.TraitsOf(l).Refills && slices.ContainsFunc(p.Limits, wasWindow) {
 			const advice = "to keep the first-use window, remove the override and set it with %s"
 			list = append(list, warn("%s: limit %q becomes a token bucket, so the key's current takes can use up a new "+
-				"window after the override", safetext.Line(Subject(c.ID)), l.Name).
+				"window after the override", safetext.Line(describe.Subject(c.ID)), l.Name).
 				remedy(advice, "merge: true").command(advice, "--merge"))
 		}
 	}

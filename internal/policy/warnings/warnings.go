@@ -1,19 +1,17 @@
 // Package warnings detects policy and override edits that are valid but may not do what their author expects. The HTTP
-// API, the CLI and the dashboard all use it. It performs no I/O and needs only the overrides that an edit affects.
+// API, the CLI and the dashboard all use it. Edits that are almost certainly mistakes belong in package hazards instead.
+// It performs no I/O and needs only the overrides that an edit affects.
 package warnings
 
 import (
 	"cmp"
 	"fmt"
-
-	"github.com/rlstore/rlstore/api"
 )
 
 // Warning says what may go wrong, and what to do.
 type Warning struct {
 	Problem string
 	Remedy  string // in the terms of the API; may be ""
-	IsNote  bool   // it is only a hint
 
 	kind      string // is the same for all warnings of one rule
 	withFlags string // all of it for the command line, if that differs
@@ -65,11 +63,3 @@ func (w Warning) String() string {
 
 // ForCommandLine is like String, but may name flags and commands.
 func (w Warning) ForCommandLine() string { return cmp.Or(w.withFlags, w.String()) }
-
-// Subject names an override or a ban in a message.
-func Subject(id api.OverrideID) string {
-	if id.Action == api.ActionBan {
-		return "ban of " + id.String()
-	}
-	return "override " + id.String()
-}

@@ -153,12 +153,12 @@ func (a account) request(fields ...any) object {
 
 func (a account) putPolicy(doc object, fields ...any) {
 	a.t.Helper()
-	call[any](a.store, "PUT /v1/policies/"+a.Policy, with(with(doc, "name", a.Policy), fields...))
+	call[any](a.store, "PUT /v1/policies/"+a.Policy+"?force=true", with(with(doc, "name", a.Policy), fields...))
 }
 
 func (a account) override(fields ...any) {
 	a.t.Helper()
-	call[any](a.store, "PUT /v1/policies/"+a.Policy+"/overrides", with(object{"key": a.Key}, fields...))
+	call[any](a.store, "PUT /v1/policies/"+a.Policy+"/overrides?force=true", with(object{"key": a.Key}, fields...))
 }
 
 func (a account) removeOverride() {

@@ -97,7 +97,7 @@ func TestABanStays(t *testing.T) {
 			named.override("plan", "pro")
 			address.override("action", "allow")
 			a.account("p", "evil:*").override("action", "ban")
-			call[any](a.store, "PUT "+a.overrides(), object{"network": "10.0.0.0/8", "action": "ban"})
+			call[any](a.store, "PUT "+a.overrides()+"?force=true", object{"network": "10.0.0.0/8", "action": "ban"})
 			named.deny(1)
 			named.liftBan()
 			named.deny(1)
@@ -144,7 +144,7 @@ func TestABanStays(t *testing.T) {
 				a.account("p", key).override("plan", "pro")
 				a.account("p", key).override("action", "ban")
 			}
-			call[any](a.store, "PUT "+a.overrides(), object{"network": "10.0.0.0/8", "action": "ban"})
+			call[any](a.store, "PUT "+a.overrides()+"?force=true", object{"network": "10.0.0.0/8", "action": "ban"})
 			for _, limit := range []string{"1", "2", "3", "100"} {
 				var overrides, bans []string
 				for after := ""; ; {

@@ -208,7 +208,7 @@ func (s *subscriber) changePlan() {
 		s.permanent, s.trial = next, subscription{}
 	}
 	s.note("%s", asJSON(write))
-	call[any](s.store, "PUT "+s.overrides(), write)
+	call[any](s.store, "PUT "+s.overrides()+"?force=true", write)
 	s.follow(old)
 }
 

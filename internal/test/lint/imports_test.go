@@ -28,7 +28,7 @@ var layers = []string{
 	"raftnode/replica raftnode/peers limiter/guard limiter/usage observe/events",
 	"raftnode/rpc raftnode/layout2 observe/capacity",
 	"raftnode/disk raftnode/mesh raftnode/clustertime fsm limiter client",
-	"internal/policy/warnings",
+	"internal/policy/warnings internal/policy/hazards",
 	"internal/policy/overrides limiter/delivery",
 	"internal/pipeline/batcher internal/pipeline/localdecide internal/policy/policydoc " +
 		"observe/health observe/activity observe/audit",

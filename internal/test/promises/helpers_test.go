@@ -95,14 +95,15 @@ func (w *world) setLimits(limits ...api.Limit) { w.setPolicy(api.Policy{Limits: 
 func (w *world) setPolicy(p api.Policy) {
 	w.t.Helper()
 	p.Name = "p"
-	_, err := w.c.PutPolicy(w.t.Context(), p)
+	_, err := w.c.PutPolicy(w.t.Context(), p, client.Force())
 	testutil.Must(w.t, err)
 }
 
 // override sets an override. If ttl is 0, it doesn't end.
 func (w *world) override(key string, ttl time.Duration, l api.Limit) {
 	w.t.Helper()
-	_, err := w.c.PutOverride(w.t.Context(), "p", api.Override{Key: key, TTL: api.Duration(ttl), Limits: []api.Limit{l}})
+	_, err := w.c.PutOverride(w.t.Context(), "p", api.Override{Key: key, TTL: api.Duration(ttl), Limits: []api.Limit{l}},
+		client.Force())
 	testutil.Must(w.t, err)
 }
 

@@ -12,13 +12,24 @@ import (
 const separators = ",;\t"
 
 // escape puts an apostrophe before each part of a text that a spreadsheet could run as a formula, and before a text
-// that [Read] would take for a rounded number. What only looks like the result gets one, too, so that unescape can
-// always remove exactly one.
+// that [Read] would take for a rounded number or a byte order mark. What only looks like the result gets one, too, so
+// that unescape can always remove exactly one.
 func escape(text string) string {
-	return mapRiskyParts(text, func(part string) string { return "'" + part })
+	cell := mapRiskyParts(text, func(part string) string { return "'" + part })
+	if beginsWithMark(cell) {
+		return "'" + cell
+	}
+	return cell
+}
+
+func beginsWithMark(cell string) bool {
+	return strings.HasPrefix(strings.TrimLeft(cell, "'"), "\ufeff")
 }
 
 func unescape(cell string) string {
+	if beginsWithMark(cell) {
+		cell = strings.TrimPrefix(cell, "'")
+	}
 	return mapRiskyParts(cell, func(part string) string { return strings.TrimPrefix(part, "'") })
 }
 

@@ -191,6 +191,12 @@ const (
 	NetworkKeys Rule = 9
 )
 
+// Format 10, released with 0.16.0.
+const (
+	// FileOverrides: custom limits, an allow and a deny can be from a file, as plans and bans can.
+	FileOverrides Rule = 10
+)
+
 // In reports whether a format has the rule.
 func (r Rule) In(format uint8) bool { return format >= uint8(r) }
 

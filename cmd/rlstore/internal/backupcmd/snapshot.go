@@ -17,6 +17,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/policy/describe"
+	"github.com/rlstore/rlstore/observe/health"
 	"github.com/rlstore/rlstore/raftnode/backup"
 	"github.com/rlstore/rlstore/snapshot"
 )
@@ -45,6 +46,10 @@ the snapshot goes to stdout and isn't checked.`,
 		Annotations: cli.NeedsRole(api.RoleAdmin, cli.ReadOnly),
 		Args:        cli.ArgsBetween(1, 1),
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			if cluster, err := c.Cluster(ctx); err == nil && health.Assess(&cluster).AwaitsRestore() {
+				return fmt.Errorf("nothing was saved, because %s, and an empty snapshot could be mistaken for "+
+					"the latest backup; see 'rlstore status'", api.AwaitsRestore)
+			}
 			download := c.SaveSnapshot
 			if !withTokens {
 				download = c.SaveSnapshotWithoutTokens

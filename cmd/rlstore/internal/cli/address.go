@@ -14,7 +14,7 @@ import (
 // AcceptAddress is like [App.AcceptSecret], for a command that also calls [App.ChooseKey] or
 // [App.MentionNetwork]. It adds the flag --exact.
 func (a *App) AcceptAddress(cmd *cobra.Command) *cobra.Command {
-	cmd.Flags().BoolVar(&a.keyIsExact, "exact", false, "use an IPv6 address, not its /64, without a warning")
+	cmd.Flags().BoolVar(&a.keyIsExact, "exact", false, "use an IPv6 address as it is, instead of its /64")
 	return a.AcceptSecret(cmd)
 }
 

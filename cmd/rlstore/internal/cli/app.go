@@ -43,13 +43,10 @@ func (a *App) Install(root *cobra.Command) {
 	root.SetOut(a.Stdout)
 	root.SetErr(a.Stderr)
 	a.globals.register(root.PersistentFlags())
-	a.wrapFlags(root)
+	wrapFlags(root)
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
 		a.warnAboutTypos(root)
-		if has(cmd, WarnsIfEmpty) {
-			a.warnIfEmpty(cmd)
-		}
-		if err := rejectEmptyFilters(cmd); err != nil {
+		if err := rejectEmptyFlags(cmd); err != nil {
 			return err
 		}
 		return a.globals.load(cmd, a.LookupEnv)

@@ -23,10 +23,9 @@ const (
 	ShowsOrSets   Trait = "shows-or-sets"  // without arguments, it changes nothing; with them, it needs RoleAdmin
 	PrintsYAML    Trait = "prints-yaml"    // it also accepts --output yaml
 	PrintsCSV     Trait = "prints-csv"     // it also accepts --output csv
-	HasFilters    Trait = "has-filters"    // it rejects flags that are set to ""
+	RejectsEmpty  Trait = "rejects-empty"  // it rejects flags that are set to ""
 	PrintsNothing Trait = "prints-nothing" // it ignores --output
-	WarnsIfEmpty  Trait = "warns-if-empty" // it warns about flags that are set to ""
-	WarnsIfTwice  Trait = "warns-if-twice" // it warns if a repeated flag replaces a string
+	RejectsTwice  Trait = "rejects-twice"  // it rejects a repeated flag that would replace a string
 )
 
 const keyRole = "role"

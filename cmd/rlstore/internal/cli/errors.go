@@ -70,7 +70,7 @@ func outcomeText(err error) string {
 		return fmt.Sprintf("stopped after applying %d of %d changes", partial.applied, partial.total)
 	case code == ExitUnknown:
 		return "the outcome is unknown, so the request may have been applied"
-	case code == ExitUnavailable:
+	case code == ExitUnavailable, errors.Is(err, &api.Problem{Code: api.NeedsForce}):
 		return "nothing was applied"
 	}
 	return ""

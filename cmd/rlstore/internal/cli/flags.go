@@ -2,7 +2,6 @@ package cli
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -32,11 +31,11 @@ func (d *LongDuration) Set(text string) error {
 }
 
 // wrapFlags lets the flags of cmd and its subcommands take numbers, durations and Booleans in all forms of
-// package human. It also implements [WarnsIfTwice].
-func (a *App) wrapFlags(cmd *cobra.Command) {
+// package human. It also implements [RejectsTwice].
+func wrapFlags(cmd *cobra.Command) {
 	wrap := func(f *pflag.Flag) {
-		if has(cmd, WarnsIfTwice) && f.Value.Type() == "string" && !isNote(f) {
-			f.Value = singleValue{f.Value, a, f.Name}
+		if has(cmd, RejectsTwice) && f.Value.Type() == "string" && !isNote(f) {
+			f.Value = singleValue{f.Value}
 		}
 		if _, done := f.Value.(humanValue); done || plainForms[f.Value.Type()] == nil {
 			return
@@ -49,22 +48,18 @@ func (a *App) wrapFlags(cmd *cobra.Command) {
 	cmd.Flags().VisitAll(wrap)
 	cmd.PersistentFlags().VisitAll(wrap)
 	for _, sub := range cmd.Commands() {
-		a.wrapFlags(sub)
+		wrapFlags(sub)
 	}
 }
 
 func isNote(f *pflag.Flag) bool { return f.Name == "author" || f.Name == "reason" }
 
-// singleValue warns when it is replaced. That is no error, because scripts may rely on it.
-type singleValue struct {
-	pflag.Value
-	app  *App
-	name string
-}
+// singleValue can't be replaced, because a ban of two networks would otherwise ban only the last.
+type singleValue struct{ pflag.Value }
 
 func (v singleValue) Set(text string) error {
 	if earlier := v.String(); earlier != "" && earlier != text {
-		fmt.Fprintf(v.app.Stderr, "warning: --%s takes one value, so %q is ignored\n", v.name, earlier)
+		return fmt.Errorf("it takes only one value, and already has %q", earlier)
 	}
 	return v.Value.Set(text)
 }
@@ -112,14 +107,15 @@ func ParseWhen(flag, text string, direction time.Duration, zone *time.Location) 
 	return time.Time{}, Usagef("invalid --%s %.40q; %s", flag, text, human.Advice(errTime, advice))
 }
 
-// rejectEmptyFilters fails if a filter is set to "". In a script, that usually means an unset variable, and the command
-// would list all customers instead of one.
-func rejectEmptyFilters(cmd *cobra.Command) (err error) {
-	if !has(cmd, HasFilters) {
+// rejectEmptyFlags fails if a flag is set to "". In a script, that usually means an unset variable, and the command would
+// list all customers instead of one, or make a trial permanent.
+func rejectEmptyFlags(cmd *cobra.Command) (err error) {
+	if !has(cmd, RejectsEmpty) {
 		return nil
 	}
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
-		if value := f.Value.String(); f.Changed && (value == "" || value == "[]") {
+		isEmpty := f.Value.String() == "" || f.Value.String() == "[]"
+		if f.Changed && isEmpty && !isNote(f) {
 			err = Usagef("--%s is empty; set it or leave the flag out", f.Name)
 		}
 	})
@@ -135,21 +131,16 @@ func (a *App) WarnIfSet(cmd *cobra.Command, why string, flags ...string) {
 	}
 }
 
-// warnIfEmpty warns about the command's flags that are set to "". In a script, that usually means an unset variable.
-func (a *App) warnIfEmpty(cmd *cobra.Command) {
-	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
-		isEmpty := f.Value.String() == "" || f.Value.String() == "[]"
-		if list, ok := f.Value.(pflag.SliceValue); ok && !isEmpty && slices.Contains(list.GetSlice(), "") {
-			fmt.Fprintf(a.Stderr, "warning: one --%s has no effect because it is empty\n", f.Name)
-		}
-		if isEmpty && !isNote(f) {
-			a.WarnIfSet(cmd, "because it is empty", f.Name)
-		}
-	})
+// EditOptions are the flags of every command whose change is recorded in a history.
+type EditOptions struct {
+	Author, Reason string
+	Force          bool // see [RegisterForce]
 }
 
-// EditOptions are the flags of every command whose change is recorded in a history.
-type EditOptions struct{ Author, Reason string }
+// RegisterForce adds the flag --force to a command whose change the cluster can refuse.
+func RegisterForce(cmd *cobra.Command, force *bool) {
+	cmd.Flags().BoolVar(force, "force", false, "make the change even if the cluster would refuse it as harmful")
+}
 
 // Register adds the flags to cmd.
 func (o *EditOptions) Register(cmd *cobra.Command) {
@@ -159,5 +150,9 @@ func (o *EditOptions) Register(cmd *cobra.Command) {
 
 // Options returns the flags as options for the client.
 func (o *EditOptions) Options() []client.PolicyOption {
-	return []client.PolicyOption{client.Author(o.Author), client.Reason(o.Reason)}
+	options := []client.PolicyOption{client.Author(o.Author), client.Reason(o.Reason)}
+	if o.Force {
+		options = append(options, client.Force())
+	}
+	return options
 }

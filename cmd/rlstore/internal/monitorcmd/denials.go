@@ -32,7 +32,7 @@ of the decision, the policy revision, and any edits made since.`,
 		SuggestFor: []string{"blocked", "denied"},
 		Example: `  rlstore denials --key user:42 --since 24h
   rlstore denials --policy login --since '2026-12-24 14:00' --until '2026-12-24 14:05'`,
-		Annotations: cli.NeedsRole(api.RoleRead, cli.HasFilters),
+		Annotations: cli.NeedsRole(api.RoleRead, cli.RejectsEmpty),
 		Args:        cli.ArgsBetween(0, 0),
 		PreRunE: func(*cobra.Command, []string) error {
 			if err := cmp.Or(parseTime("since", since, &q.Since), parseTime("until", until, &q.Until)); err != nil {

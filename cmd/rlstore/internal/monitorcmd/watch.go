@@ -36,7 +36,7 @@ The events come from one node. If it stops, the command continues with another o
 		Example: `  rlstore watch --type leader,member
   rlstore watch --past -o json`,
 		SuggestFor:  []string{"events", "logs", "monitor", "tail"},
-		Annotations: cli.NeedsRole(api.RoleRead, cli.HasFilters),
+		Annotations: cli.NeedsRole(api.RoleRead, cli.RejectsEmpty),
 		Args:        cli.ArgsBetween(0, 0),
 		PreRunE: func(*cobra.Command, []string) error {
 			for _, t := range o.types {

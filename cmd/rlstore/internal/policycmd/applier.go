@@ -83,7 +83,7 @@ func (a *applier) steps(p *plan) (steps []step) {
 			put.change = "change policy " + t.name
 		}
 		steps = append(steps, put)
-		for _, edit := range overrideEdits(p.overrides[i]) {
+		for _, edit := range policydoc.SplitEdit(splitChanges(p.overrides[i])) {
 			count := describe.Count(len(edit.Put)+len(edit.Delete), "override", "overrides")
 			steps = append(steps, step{t, fmt.Sprintf("change %s of policy %s", count, t.name),
 				func(ctx context.Context) error { return a.editOverrides(ctx, t, edit) }})
@@ -118,9 +118,7 @@ func withVacatedPlans(p api.Policy, old *api.Policy, changes []warnings.Change) 
 	return p
 }
 
-func overrideEdits(changes []warnings.Change) []api.OverrideEdit {
-	var put []api.Override
-	var remove []api.OverrideID
+func splitChanges(changes []warnings.Change) (put []api.Override, remove []api.OverrideID) {
 	for _, c := range changes {
 		if c.New != nil {
 			put = append(put, *c.New)
@@ -128,7 +126,7 @@ func overrideEdits(changes []warnings.Change) []api.OverrideEdit {
 			remove = append(remove, c.ID)
 		}
 	}
-	return policydoc.SplitEdit(put, remove)
+	return put, remove
 }
 
 func (a *applier) putPolicy(ctx context.Context, t *target, p api.Policy, differs bool) (err error) {
@@ -154,8 +152,7 @@ func (a *applier) putPolicy(ctx context.Context, t *target, p api.Policy, differ
 }
 
 func (a *applier) editOverrides(ctx context.Context, t *target, edit api.OverrideEdit) error {
-	edit.Reason = a.edit.Reason
-	r, err := a.client.EditOverrides(ctx, t.name, edit, client.Author(a.edit.Author), t.condition(t.planned))
+	r, err := a.client.EditOverrides(ctx, t.name, edit, append(a.edit.Options(), t.condition(t.planned))...)
 	if err != nil {
 		return err
 	}
@@ -171,7 +168,7 @@ func (a *applier) editOverrides(ctx context.Context, t *target, edit api.Overrid
 }
 
 func (a *applier) deletePolicy(ctx context.Context, t *target) error {
-	if err := a.client.DeletePolicy(ctx, t.name, client.IfMatch(t.revision)); err != nil {
+	if err := a.client.DeletePolicy(ctx, t.name, append(a.edit.Options(), client.IfMatch(t.revision))...); err != nil {
 		return err
 	}
 	a.result.Deleted = append(a.result.Deleted, t.name)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,8 +14,8 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
+	"github.com/rlstore/rlstore/internal/policy/hazards"
 	"github.com/rlstore/rlstore/internal/policy/policydoc"
-	"github.com/rlstore/rlstore/observe/health"
 )
 
 type applyOptions struct {
@@ -35,17 +34,15 @@ func newApply(a *cli.App) *cobra.Command {
 If any of them has errors, nothing changes. Otherwise, they are applied in order until one fails.
 If someone else changes a policy while this command runs, it stops without overwriting their change.
 
-If a policy has an overrides field, the command also sets the listed overrides and removes all others
-that have no ttl. Plans and bans that weren't set by a file are kept. With --prune, it deletes policies
-that aren't in the files, after asking for confirmation.
+If a policy has an overrides field, the command also sets the listed overrides, and removes those that
+a file has set but no longer lists. It keeps all others. With --prune, it deletes policies that aren't
+in the files, after asking for confirmation.
 
-For a dry run, use 'rlstore policy diff'. Both commands warn you if:
+Unless you pass --force, nothing changes if an edit would probably do harm, for example by refilling
+a monthly quota, voiding a ban or deleting plan assignments. --yes doesn't imply --force.
 
-  - You rename a limit. A renamed limit starts full.
-  - The file's revision is out of date, so it may undo someone else's edit. On a terminal,
-    this command then asks for confirmation.
-  - You add or remove a pool. All of the policy's buckets then start full, so this command
-    asks for confirmation.`,
+For a dry run, use 'rlstore policy diff'. On a terminal, this command asks for confirmation if the
+file's revision is out of date, because it may undo someone else's edit.`,
 		Example: `  rlstore policy apply -f api.yaml
   rlstore policy apply -R -f policies/ --prune --namespace shop
   echo '{name: api, limits: [{rate: 100, per: 1s}]}' | rlstore policy apply -f -`,
@@ -60,6 +57,7 @@ For a dry run, use 'rlstore policy diff'. Both commands warn you if:
 	o.files.Register(cmd)
 	o.prune.register(cmd, "also delete policies that aren't in the files")
 	o.edit.Register(cmd)
+	cli.RegisterForce(cmd, &o.edit.Force)
 	o.confirmation.Register(cmd)
 	return cmd
 }
@@ -77,7 +75,10 @@ func runApply(ctx context.Context, a *cli.App, o *applyOptions) error {
 	if err != nil {
 		return err
 	}
-	if err := confirmPlan(a, &o.confirmation, p, restoreWarnings(ctx, c, p)); err != nil {
+	if err := hazards.Refusal(p.hazards, o.edit.Force); err != nil {
+		return err
+	}
+	if err := confirmPlan(a, &o.confirmation, p); err != nil {
 		return err
 	}
 	result, applyErr := carryOut(ctx, a, c, p, &o.edit) // what was applied before an error is still printed
@@ -87,16 +88,18 @@ func runApply(ctx context.Context, a *cli.App, o *applyOptions) error {
 	return errors.Join(applyErr, printErr)
 }
 
-// Apply is 'policy apply --yes' for another command. It leaves standard output to that command.
+// Apply is 'policy apply --yes --force' for a development cluster, which must accept files that another cluster already
+// has. It leaves standard output to its caller.
 func Apply(ctx context.Context, a *cli.App, c *client.Client, docs []policydoc.Doc) error {
 	p, err := newPlan(ctx, c, docs, &pruneOptions{})
 	if err != nil {
 		return err
 	}
+	printHazards(a.Stderr, p.hazards)
 	if warning, _ := p.warn(a.Stderr); warning != "" {
 		fmt.Fprintln(a.Stderr, warning)
 	}
-	result, err := carryOut(ctx, a, c, p, &cli.EditOptions{})
+	result, err := carryOut(ctx, a, c, p, &cli.EditOptions{Force: true})
 	_ = cli.WriteTable(a.Stderr, result.write) // like any other message
 	return err
 }
@@ -113,28 +116,10 @@ func carryOut(ctx context.Context, a *cli.App, c *client.Client, p *plan, edit *
 	return run.result, err
 }
 
-// restoreWarnings warns if p would end the cluster's wait for a restore. A failure to find out doesn't stop the command.
-func restoreWarnings(ctx context.Context, c *client.Client, p *plan) []string {
-	if slices.ContainsFunc(p.before, func(old api.Policy) bool { return old.Revision != 0 }) {
-		return nil
-	}
-	cluster, err := c.Cluster(ctx)
-	if err != nil || !health.Assess(&cluster).AwaitsRestore() {
-		return nil
-	}
-	list, _ := c.Policies(ctx)
-	if len(list.Policies) > 0 { // the other nodes' statuses lag
-		return nil
-	}
-	return []string{api.AwaitsRestore + ", and this write ends that. The old access tokens, overrides and usage " +
-		"stay lost, and takes with those tokens fail even with on_unavailable: open. " +
-		"To get them back, run the restore that 'rlstore status' shows"}
-}
-
 // confirmPlan is like confirmEdits, but also asks before deleting policies or replacing temporary overrides.
-func confirmPlan(a *cli.App, confirmation *cli.Confirmation, p *plan, warnings []string) error {
+func confirmPlan(a *cli.App, confirmation *cli.Confirmation, p *plan) error {
 	question, mayUndo := p.warn(a.Stderr)
-	warnings = append(warnings, p.losses()...)
+	warnings := p.losses()
 	for i, d := range p.docs {
 		noteRemovals(a.Stderr, d.Policy.Name, p.overrides[i])
 	}

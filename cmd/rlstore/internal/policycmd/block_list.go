@@ -135,32 +135,12 @@ func widenedNote(narrow []string) string {
 // exemptionWarning names the exemptions among stored that the bans and denials of list defeat, or returns "".
 func exemptionWarning(name string, list, stored []api.Override) string {
 	var lost []string
-	seen := map[*api.Override]bool{}
-	note := func(exemption, by *api.Override) {
-		if exemption != nil && by != nil && !seen[exemption] {
-			seen[exemption] = true
-			lost = append(lost, fmt.Sprintf("%s (by the %s of %s)", exemption.ID(), by.Action, by.ID()))
-		}
-	}
-	exemptions, bans := overrides.NewIndex(stored, api.ActionAllow), overrides.NewIndex(list, api.ActionBan)
-	for i := range list {
-		if o := &list[i]; shutsOutMany(*o) {
-			note(exemptions.Covering(o), o)
-		}
-	}
-	for i := range stored { // a wider deny leaves them alone, but a wider ban doesn't
-		if o := &stored[i]; o.Action == api.ActionAllow {
-			note(o, bans.Covering(o))
-		}
+	for exemption, by := range overrides.Defeated(stored, list) {
+		lost = append(lost, fmt.Sprintf("%s (by the %s of %s)", exemption.ID(), by.Action, by.ID()))
 	}
 	if lost == nil {
 		return ""
 	}
 	return safetext.Line(fmt.Sprintf("this denies callers that policy %s exempts: %s; "+
 		"if they are your own servers, leave those entries out", name, describe.Some(lost)))
-}
-
-// shutsOutMany reports whether o bans or denies a network or a pattern.
-func shutsOutMany(o api.Override) bool {
-	return (overrides.IsBan(&o) || o.Action == api.ActionDeny) && overrides.IsShared(o)
 }

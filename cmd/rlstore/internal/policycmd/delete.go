@@ -13,8 +13,13 @@ import (
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 )
 
+type deleteOptions struct {
+	cli.Confirmation
+	edit cli.EditOptions // only Force has a flag
+}
+
 func newDelete(a *cli.App) *cobra.Command {
-	var o cli.Confirmation
+	var o deleteOptions
 	var purge bool
 	cmd := &cobra.Command{
 		Use:     "delete NAME",
@@ -32,22 +37,23 @@ func newDelete(a *cli.App) *cobra.Command {
 		}),
 	}
 	o.Register(cmd)
+	cli.RegisterForce(cmd, &o.edit.Force)
 	cmd.Flags().BoolVar(&purge, "purge", false, "also delete its buckets, usage and credits, even if it is already deleted")
 	return cmd
 }
 
-func runDelete(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirmation, name string) error {
+func runDelete(ctx context.Context, a *cli.App, c *client.Client, o *deleteOptions, name string) error {
 	if !o.Yes {
 		if _, err := c.Policy(ctx, name); err != nil {
 			return err
 		}
 		what := fmt.Sprintf("This deletes policy %s with its overrides and bans. %s Later takes that use it will fail.",
 			name, recentUseText(ctx, c, name))
-		if err := a.Confirm(o, what); err != nil {
+		if err := a.Confirm(&o.Confirmation, what); err != nil {
 			return err
 		}
 	}
-	if err := c.DeletePolicy(ctx, name); err != nil {
+	if err := c.DeletePolicy(ctx, name, o.edit.Options()...); err != nil {
 		return err
 	}
 	return a.Print(map[string]any{"deleted": name}, func(w io.Writer) {
@@ -57,10 +63,10 @@ func runDelete(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirm
 	})
 }
 
-func runPurge(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirmation, name string) error {
+func runPurge(ctx context.Context, a *cli.App, c *client.Client, o *deleteOptions, name string) error {
 	what := "This deletes all buckets, usage and credits that the deleted policy " + name + " has left."
 	done := "there is no policy " + name + "; any buckets, usage and credits that it had left are deleted"
-	var options []client.PolicyOption
+	options := o.edit.Options()
 	switch _, err := c.Policy(ctx, name); {
 	case errors.Is(err, client.ErrUnknownPolicy):
 		options = append(options, client.IfDeleted()) // somebody may create it while the user reads the question
@@ -71,7 +77,7 @@ func runPurge(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirma
 			"Later takes that use it will fail.", name, recentUseText(ctx, c, name))
 		done = "deleted policy " + name + " with its buckets, usage and credits; later takes that use it will fail"
 	}
-	if err := a.Confirm(o, what+" Only a backup can bring them back."); err != nil {
+	if err := a.Confirm(&o.Confirmation, what+" Only a backup can bring them back."); err != nil {
 		return err
 	}
 	if err := c.PurgePolicy(ctx, name, options...); err != nil {

@@ -14,12 +14,14 @@ import (
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
 	"github.com/rlstore/rlstore/internal/policy/describe"
+	"github.com/rlstore/rlstore/internal/policy/hazards"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 )
 
 type diffOptions struct {
 	files policyfiles.Input
 	prune pruneOptions
+	force bool
 }
 
 func newDiff(a *cli.App) *cobra.Command {
@@ -29,8 +31,9 @@ func newDiff(a *cli.App) *cobra.Command {
 		Short: "Show what 'policy apply' would change",
 		Long: `Compare the policies and overrides in files with those in the cluster. This changes nothing.
 
-Exit codes: 0 no differences, 1 there are differences, 2 a file has errors, 11 the cluster is unavailable.
-Other errors, such as a rejected token, also exit with 1, but print nothing to standard output.`,
+Exit codes: 0 no differences, 1 there are differences, 2 a file has errors or apply would refuse it,
+11 the cluster is unavailable. Other errors, such as a rejected token, also exit with 1,
+but print nothing to standard output.`,
 		SuggestFor: []string{"plan"},
 		Example: `  rlstore policy diff -f api.yaml
   rlstore policy diff -R -f policies/ --prune --all`,
@@ -43,6 +46,7 @@ Other errors, such as a rejected token, also exit with 1, but print nothing to s
 	}
 	o.files.Register(cmd)
 	o.prune.register(cmd, "also show policies that aren't in the files")
+	cmd.Flags().BoolVar(&o.force, "force", false, "show what 'policy apply --force' would do")
 	return cmd
 }
 
@@ -63,6 +67,7 @@ type policyDiff struct {
 	Created bool          `json:"created,omitempty"` // the policy is new
 	Deleted bool          `json:"deleted,omitempty"` // by --prune
 	Changes []fieldChange `json:"changes"`
+	Drift   []string      `json:"drift,omitempty"` // see [plan.drift]
 }
 
 func runDiff(ctx context.Context, a *cli.App, o *diffOptions) error {
@@ -78,8 +83,15 @@ func runDiff(ctx context.Context, a *cli.App, o *diffOptions) error {
 	if err != nil {
 		return err
 	}
+	refusal := hazards.Refusal(p.hazards, o.force)
+	if refusal != nil {
+		refusal = cli.InvalidUsage(cli.WithSubject("apply would refuse this", refusal))
+	}
+	if refusal != nil && hasSecret(p.hazards) {
+		return refusal
+	}
 	result := diffResult{Policies: p.diffs(), Skipped: o.files.Skipped}
-	differs := slices.ContainsFunc(result.Policies, func(d policyDiff) bool { return len(d.Changes) > 0 })
+	differs := slices.ContainsFunc(result.Policies, func(d policyDiff) bool { return len(d.Changes)+len(d.Drift) > 0 })
 	// A directory, or "no changes", suggests that the files have everything. An edit of one file doesn't.
 	if o.files.HasFolder || !differs {
 		if err := result.findStrays(ctx, c, p, &o.prune); err != nil {
@@ -96,6 +108,9 @@ func runDiff(ctx context.Context, a *cli.App, o *diffOptions) error {
 		}
 	})
 	result.writeStrays(a.Stderr)
+	if refusal != nil {
+		return refusal
+	}
 	if differs {
 		err = cmp.Or(err, cli.ErrReported)
 	}
@@ -108,7 +123,11 @@ func (p *plan) diffs() (diffs []policyDiff) {
 		for _, c := range p.overrides[i] {
 			changes = append(changes, changedOverrideFields(c)...)
 		}
-		diffs = append(diffs, policyDiff{Policy: d.Policy.Name, Created: p.before[i].Revision == 0, Changes: changes})
+		diff := policyDiff{Policy: d.Policy.Name, Created: p.before[i].Revision == 0, Changes: changes}
+		for _, id := range p.drift(i) {
+			diff.Drift = append(diff.Drift, id.String())
+		}
+		diffs = append(diffs, diff)
 	}
 	for _, old := range p.doomed {
 		diffs = append(diffs, policyDiff{Policy: old.Name, Deleted: true, Changes: changedFields(old, api.Policy{})})
@@ -122,7 +141,7 @@ func writeDiff(w io.Writer, d policyDiff) {
 		fmt.Fprintf(w, "policy %s is new\n", d.Policy)
 	case d.Deleted:
 		fmt.Fprintf(w, "policy %s would be deleted\n", d.Policy)
-	case len(d.Changes) == 0:
+	case len(d.Changes)+len(d.Drift) == 0:
 		fmt.Fprintf(w, "policy %s: no changes\n", d.Policy)
 		return
 	default:
@@ -137,6 +156,9 @@ func writeDiff(w io.Writer, d policyDiff) {
 		default:
 			fmt.Fprintf(w, "~ %s: %v -> %v\n", c.Path, c.Old, c.New)
 		}
+	}
+	for _, id := range d.Drift {
+		fmt.Fprintf(w, "! overrides[%s]: not in the file, but apply keeps it\n", id)
 	}
 }
 
@@ -159,12 +181,15 @@ func (r *diffResult) findStrays(ctx context.Context, c *client.Client, p *plan, 
 		if err != nil {
 			return cli.WithSubject("policy "+d.Policy.Name, err)
 		}
-		for _, stray := range compareOverrides(stored, nil) {
+		for _, stray := range stored {
+			if !isFromFile(&stray) && !hasUnknownOwner(&stray) {
+				continue
+			}
 			strays := r.StrayOverrides
-			if overrides.IsBan(stray.Old) {
+			if overrides.IsBan(&stray) {
 				strays = r.StrayBans
 			}
-			strays[d.Policy.Name] = append(strays[d.Policy.Name], stray.ID.String())
+			strays[d.Policy.Name] = append(strays[d.Policy.Name], stray.ID().String())
 		}
 	}
 	return nil

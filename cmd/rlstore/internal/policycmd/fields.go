@@ -52,7 +52,10 @@ func changedOverrideFields(c warnings.Change) []fieldChange {
 		}
 		return fields
 	}
-	return compareFields(flat(c.Old), flat(c.New))
+	if changes := compareFields(flat(c.Old), flat(c.New)); len(changes) > 0 {
+		return changes
+	}
+	return []fieldChange{{Path: path + ".from_file", Old: false, New: true}}
 }
 
 // limitOrder is the names of a list of limits. Responses list the limits in that order.

@@ -13,7 +13,7 @@ import (
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policy/describe"
-	"github.com/rlstore/rlstore/internal/policy/warnings"
+	"github.com/rlstore/rlstore/internal/policy/hazards"
 )
 
 func newLint(a *cli.App) *cobra.Command {
@@ -43,8 +43,11 @@ func runLint(a *cli.App, input *policyfiles.Input) error {
 		l := lintResult{File: f.Path, Policies: []string{}, Errors: []api.FieldError{}}
 		for _, d := range f.Docs {
 			l.Policies = append(l.Policies, d.Policy.Name)
-			printWarnings(a.Stderr, warnings.OfSettings(nil, &d.Policy))
-			warnAboutOverrides(a.Stderr, &d.Policy, asUnchanged(d.Overrides))
+			found := hazardsOfFile(hazards.Empty(), &d, d.Overrides, nil)
+			printHazards(a.Stderr, found)
+			if !hasSecret(found) {
+				warnAboutOverrides(a.Stderr, &d.Policy, asUnchanged(d.Overrides))
+			}
 			l.Notes = append(l.Notes, lintNotes(&d.Policy)...)
 			if anonymous := policy.AnonymousPart(&d.Policy); anonymous != nil {
 				l.Notes = append(l.Notes, lintNotes(anonymous)...)
@@ -107,7 +110,8 @@ func lintNotes(p *api.Policy) (notes []lintNote) {
 			bound := func(processes int) int64 { return policy.SoftBound(&l, time.Duration(p.SyncInterval), processes) }
 			n.ExceededBy, n.by3, n.by10 = bound(2), bound(3), bound(10)
 		case p.LeaseTTL > 0:
-			n.Stranded, n.StrandedForMS = l.Burst, api.Millis(time.Duration(p.LeaseTTL))
+			// Nothing returns the tokens of a crashed process, so they come back as if they were spent.
+			n.Stranded, n.StrandedForMS = l.Burst, api.Millis(l.Window())
 		default:
 			continue
 		}

@@ -8,7 +8,7 @@ import (
 
 // deniesMany reports whether a change denies a pattern or a network.
 func deniesMany(c warnings.Change) bool {
-	return c.New != nil && !overrides.IsBan(c.New) && shutsOutMany(*c.New)
+	return c.New != nil && !overrides.IsBan(c.New) && overrides.ShutsOutMany(*c.New)
 }
 
 // noteNeighbors sets the fields Ban and Served of changes. stored has the overrides and bans that stay.

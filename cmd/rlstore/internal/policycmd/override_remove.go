@@ -71,7 +71,7 @@ deny overrides for those networks. The file can also be the JSON output of 'over
 	return a.AcceptSecret(cmd)
 }
 
-func (o *overrideRemoveOptions) parseArgs(cmd *cobra.Command, args []string) error {
+func (o *overrideRemoveOptions) parseArgs(_ *cobra.Command, args []string) error {
 	o.policy, o.id.Action = args[0], o.action
 	o.files = policyfiles.Distinct(o.files)
 	shutsOut := o.action == api.ActionBan || o.action == api.ActionDeny
@@ -80,7 +80,7 @@ func (o *overrideRemoveOptions) parseArgs(cmd *cobra.Command, args []string) err
 		return cli.Usagef("-f needs --action ban or --action deny, and can't be combined with KEY or --network")
 	case o.files != nil:
 		return nil
-	case cmd.Flags().Changed("action") && o.action != api.ActionBan: // also a variable that isn't set
+	case o.action != "" && o.action != api.ActionBan:
 		return cli.Usagef("invalid --action %q; use ban to lift a ban, or leave it out to remove any other override", o.action)
 	case len(args) < 2 && o.network == "":
 		return cli.Usagef("missing KEY or --network")

@@ -21,6 +21,7 @@ import (
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policy/describe"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/policy/policydoc"
 	"github.com/rlstore/rlstore/internal/policy/warnings"
@@ -39,8 +40,6 @@ type overrideSetOptions struct {
 	merge   bool
 
 	plan, startsOn, then string
-
-	zeroed []api.OverrideID // see [policydoc.OverridesOf.ParseFile]
 }
 
 func newOverrideSet(a *cli.App) *cobra.Command {
@@ -52,7 +51,7 @@ func newOverrideSet(a *cli.App) *cobra.Command {
 --limit name=burst,rate=100,per=1s,burst=200
 
 With --merge, only the specified fields of the specified limits change, and the key keeps everything
-else, such as its plan's overage. Without --ttl, a merge takes the key off its plan permanently.
+else, such as its plan's overage. If the key is on a plan, a merge needs --ttl or --until.
 
 --plan assigns one of the policy's plans instead. Without --starts-on, the key keeps its billing day.
 When an override with --ttl or --until expires, the key reverts to its plan or switches to the plan
@@ -74,9 +73,10 @@ or plan, starts_on, reason, ttl or until, and then. Separate multiple overrides 
 With -f and --action, the file is a block list with one address or network per line, in a table
 column or in JSON. Comments start with # or ;. An IPv6 address in the list bans its whole /64.
 
-In a terminal, the command prompts for confirmation if the change would drop a billed limit, end a
-trial, cancel a pending plan change, replace custom limits, change when an earlier merge expires, or
-deny exempt callers.`,
+Unless you pass --force, nothing changes if custom limits leave out a quota, no caller would match the
+key, or a ban covers an exempt network. In a terminal, the command also prompts for confirmation if
+the change would stop billing a key, end a trial, cancel a pending plan change, replace custom limits,
+or change when an earlier merge expires.`,
 		Example: `  rlstore policy override set api acme --merge --limit name=burst,rate=500 --ttl 7d
   rlstore policy override set api 'vip:*' --limit rate=1000,per=1s --ttl 24h
   rlstore policy override set api acme --plan pro --starts-on 17
@@ -90,6 +90,7 @@ deny exempt callers.`,
 		RunE:        func(cmd *cobra.Command, args []string) error { return runOverrideSet(cmd, a, &o, args) },
 	}
 	o.Register(cmd)
+	cli.RegisterForce(cmd, &o.Force)
 	o.confirmation.Register(cmd)
 	cmd.Flags().BoolVar(&o.merge, "merge", false, "change only the fields specified in --limit")
 	cmd.Flags().StringArrayVar(&o.limits, "limit", nil, "a `limit`, such as rate=100,per=1s; can be repeated")
@@ -137,7 +138,7 @@ func (o *overrideSetOptions) fromFiles(a *cli.App, parser policydoc.OverridesOf)
 			return nil, err
 		}
 		name := policyfiles.Name(file)
-		list, zeroed, errs := parser.ParseFile(text)
+		list, errs := parser.ParseFile(text)
 		if len(errs) > 0 {
 			if networks, _, _ := policydoc.ParseNetworks(text); networks != nil {
 				return nil, cli.Usagef("%s is a list of networks; say what to do with them, as in --action ban. "+
@@ -150,12 +151,11 @@ func (o *overrideSetOptions) fromFiles(a *cli.App, parser policydoc.OverridesOf)
 			id := override.ID()
 			if other, ok := fileOf[id]; ok {
 				return nil, fmt.Errorf("nothing was changed, because the %s is in both %s and %s; remove one",
-					warnings.Subject(id), other, name)
+					describe.Subject(id), other, name)
 			}
 			fileOf[id] = name
 		}
 		all = append(all, list...)
-		o.zeroed = append(o.zeroed, zeroed...)
 	}
 	return all, nil
 }
@@ -165,7 +165,7 @@ var errFileHasErrors = errors.New("nothing was changed, because the file has err
 // fromNetworks gives each network of a list the override that the flags describe.
 func (o *overrideSetOptions) fromNetworks(a *cli.App, parser policydoc.OverridesOf) ([]api.Override, error) {
 	networks, _, err := readNetworks(a, o.files, o.action, func(text []byte) (bool, error) {
-		if list, _, _ := parser.ParseFile(text); list != nil {
+		if list, _ := parser.ParseFile(text); list != nil {
 			return false, cli.Usagef("-f can't be combined with --action for a file of overrides; put it in the file")
 		}
 		return false, nil
@@ -236,9 +236,6 @@ func (o *overrideSetOptions) fromFlags(args []string, parser policydoc.Overrides
 			text = append(text, e.Path+": "+e.Message)
 		}
 		return nil, cli.Usagef("%s", strings.Join(text, "\n"))
-	}
-	if len(limits) > 1 && override.Action == api.ActionDeny {
-		o.zeroed = []api.OverrideID{override.ID()}
 	}
 	return []api.Override{override}, nil
 }
@@ -313,6 +310,11 @@ func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args 
 	current, _ := c.Policy(cmd.Context(), args[0]) // the warnings that need its limits can be left out
 	current.Name = args[0]
 	neighbors := lookUpNeighbors(cmd.Context(), c, args[0], list, changes)
+	if !o.Force && current.Limits != nil { // otherwise, the write itself says what is wrong
+		if err := checkOverrides(cmd.Context(), c, &current, list, neighbors); err != nil {
+			return err
+		}
+	}
 	exemptions := exemptionWarning(args[0], list, neighbors)
 	err = confirmLosses(a, &o.confirmation, append(textsOf(warnings.Losses(&current, changes)), exemptions)...)
 	if err != nil {
@@ -329,7 +331,6 @@ func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args 
 	if len(load.stored) > 0 && o.Author != "" && load.stored[0].Author != o.Author {
 		fmt.Fprintln(a.Stderr, "note: --author has no effect, because the history names the access token")
 	}
-	printWarnings(a.Stderr, warnings.ZeroRates(o.zeroed))
 	warnAboutOverrides(a.Stderr, &current, changes)
 	load.warnAboutBatches()
 	return errors.Join(loadErr, load.print(cmd.Context()))
@@ -357,7 +358,7 @@ func lookUpChanges(ctx context.Context, c *client.Client, policy string, list []
 // have millions, so it returns nil if lookUpChanges can tell enough.
 func lookUpNeighbors(ctx context.Context, c *client.Client, policy string, list []api.Override,
 	changes []warnings.Change) []api.Override {
-	if len(list) <= maxSinglePuts && !slices.ContainsFunc(list, shutsOutMany) {
+	if len(list) <= maxSinglePuts && !slices.ContainsFunc(list, overrides.ShutsOutMany) {
 		return nil
 	}
 	stored, _ := overridesAndBans(ctx, c, policy) // it is only for warnings

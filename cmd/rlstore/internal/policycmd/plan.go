@@ -10,10 +10,13 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policy/describe"
+	"github.com/rlstore/rlstore/internal/policy/hazards"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/policy/policydoc"
 	"github.com/rlstore/rlstore/internal/policy/warnings"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // plan is what it takes to make the cluster match the files. diff prints it, and apply carries it out.
@@ -23,7 +26,9 @@ type plan struct {
 	before    []api.Policy // at revision 0 if the policy is new
 	overrides [][]warnings.Change
 	stored    [][]api.Override // with the bans; nil if the file has no list of overrides
-	missed    []string         // see [missedByEdit]
+
+	format  uint8 // of the cluster
+	hazards []hazards.Hazard
 
 	doomed           []api.Policy // --prune deletes them
 	unusedNamespaces []string     // of --prune
@@ -32,24 +37,23 @@ type plan struct {
 // newPlan compares docs with the cluster. It reads a policy before its overrides, so if they change in between, the
 // policy's revision is out of date and apply notices.
 func newPlan(ctx context.Context, c *client.Client, docs []policydoc.Doc, prune *pruneOptions) (*plan, error) {
-	p := &plan{docs: docs}
+	cluster, err := c.Cluster(ctx)
+	if err != nil {
+		return nil, err
+	}
+	p := &plan{docs: docs, format: cluster.Format.Active}
 	for _, d := range docs {
 		var stored []api.Override
 		old, err := c.Policy(ctx, d.Policy.Name)
 		if err == nil && d.HasOverrides {
 			stored, err = overridesAndBans(ctx, c, d.Policy.Name)
 		}
-		var missed string
-		if err == nil {
-			missed, err = missedByEdit(ctx, c, &old, &d.Policy)
-		}
 		if err != nil && !errors.Is(err, client.ErrUnknownPolicy) {
 			return nil, cli.WithSubject("policy "+d.Policy.Name, err)
 		}
-		changes := compareOverrides(stored, d.Overrides)
+		changes := compareOverrides(stored, d.Overrides, p.format)
 		noteNeighbors(changes, leftAlone(stored, d.Overrides))
 		p.before, p.overrides, p.stored = append(p.before, old), append(p.overrides, changes), append(p.stored, stored)
-		p.missed = append(p.missed, missed)
 	}
 	if prune.enabled {
 		list, err := c.Policies(ctx)
@@ -63,26 +67,28 @@ func newPlan(ctx context.Context, c *client.Client, docs []policydoc.Doc, prune 
 			}
 		}
 	}
-	return p, nil
+	p.hazards, err = p.findHazards(ctx, c)
+	return p, err
 }
 
-// compareOverrides returns the changes that make wanted the only permanent overrides. Plans and bans that no file has set
-// stay, too.
+// compareOverrides returns the changes that make wanted the only overrides from a file.
 //
 // A temporary override stays, unless wanted has its key and something else lies beneath it. No write goes beneath a temporary
 // override, so if that one stayed, the key would lack the file's after it expired, although diff had found no changes.
-func compareOverrides(stored, wanted []api.Override) (changes []warnings.Change) {
+func compareOverrides(stored, wanted []api.Override, format uint8) (changes []warnings.Change) {
 	unlisted := byID(stored)
 	for i := range wanted {
 		o, id := &wanted[i], wanted[i].ID()
 		old := unlisted[id]
 		delete(unlisted, id)
-		if base := overrides.Permanent(old); base == nil || !fulfills(base, o) {
+		base := overrides.Permanent(old)
+		isAdopted := formats.FileOverrides.In(format) && hasUnknownOwner(old) // not beneath a temporary override
+		if base == nil || !fulfills(base, o) || isAdopted {
 			changes = append(changes, warnings.Change{ID: id, Old: old, New: o, Day: overrides.BillingDay(old)})
 		}
 	}
 	for i := range stored {
-		if old := unlisted[stored[i].ID()]; old != nil && belongsInFile(old) {
+		if old := unlisted[stored[i].ID()]; old != nil && isFromFile(old) {
 			changes = append(changes, warnings.Change{ID: old.ID(), Old: old})
 		}
 	}
@@ -105,17 +111,52 @@ func fulfills(base, wanted *api.Override) bool {
 	return overrides.HaveSameEffect(base, wanted) && base.StartsOn == wanted.StartsOn && base.Reason == wanted.Reason
 }
 
-// belongsInFile reports whether apply removes an override that the file's list lacks.
-func belongsInFile(o *api.Override) bool {
-	mayBeAnothers := o.Plan != "" || overrides.IsBan(o)
-	return !overrides.IsTemporary(o) && (o.FromFile || !mayBeAnothers)
+// isFromFile reports whether apply removes an override that the file's list lacks.
+func isFromFile(o *api.Override) bool { return o.FromFile && !overrides.IsTemporary(o) }
+
+// hasUnknownOwner reports whether o is permanent limits or an action that no file is known to have set. o may be nil.
+func hasUnknownOwner(o *api.Override) bool {
+	return o != nil && !o.FromFile && !overrides.IsTemporary(o) && !policy.IsPlanOrBan(o)
+}
+
+// drift returns the overrides of docs[i] that apply keeps, although the file's list should probably have them: each
+// allow, because it lifts the limit, and all that may be from a file if the cluster can't record that yet.
+func (p *plan) drift(i int) (ids []api.OverrideID) {
+	listed := byID(p.docs[i].Overrides)
+	for j := range p.stored[i] {
+		o := overrides.Permanent(&p.stored[i][j])
+		if !hasUnknownOwner(o) || listed[o.ID()] != nil {
+			continue
+		}
+		if o.Action == api.ActionAllow || !formats.FileOverrides.In(p.format) {
+			ids = append(ids, o.ID())
+		}
+	}
+	return ids
+}
+
+// noteDrift says how to remove what [plan.drift] returns.
+func (p *plan) noteDrift(w io.Writer, i int) {
+	ids, name := p.drift(i), p.docs[i].Policy.Name
+	if ids == nil {
+		return
+	}
+	why := "no file has set them"
+	if !formats.FileOverrides.In(p.format) {
+		why = "the cluster can't record who set them until you finalize the upgrade"
+	}
+	fmt.Fprintf(w, "note: policy %s has %s that the file doesn't list. They stay, because %s. "+
+		"List them in the file, or remove them:\n", name, describe.Count(len(ids), "override", "overrides"), why)
+	for _, id := range ids[:min(len(ids), maxOverrideWarnings)] {
+		fmt.Fprintln(w, " ", describe.RemoveCommand(name, id))
+	}
 }
 
 // leftAlone returns the overrides and bans that stay, although the file doesn't list them.
 func leftAlone(stored, wanted []api.Override) []api.Override {
 	listed := byID(wanted)
 	return slices.DeleteFunc(slices.Clone(stored), func(o api.Override) bool {
-		return listed[o.ID()] != nil || belongsInFile(&o)
+		return listed[o.ID()] != nil || isFromFile(&o)
 	})
 }
 
@@ -129,11 +170,10 @@ func (p *plan) warn(w io.Writer) (mustConfirm string, mayUndo bool) {
 			mayUndo = true
 			warnAboutUndoneOverrides(w, &p.before[i], &d, p.overrides[i])
 		}
-		printWarnings(w, warnings.OfSettings(&p.before[i], &d.Policy))
-		fmt.Fprint(w, p.missed[i])
 		warnAboutOverrides(w, &d.Policy, p.affectedOverrides(i))
 		mayUndo = warnAboutTemporary(w, d.Policy.Name, p.overrides[i]) || mayUndo
 		noteWhatStays(w, &d, p.stored[i])
+		p.noteDrift(w, i)
 	}
 	for _, ns := range p.unusedNamespaces {
 		fmt.Fprintf(w, "note: namespace %s has no policies, so there is nothing to prune in it\n", ns)
@@ -148,12 +188,7 @@ func (p *plan) losses() (texts []string) {
 			texts = append(texts, textsOf(warnings.DroppedByEdit(&p.before[i], &d.Policy))...)
 			texts = append(texts, textsOf(warnings.Dropped(&d.Policy, p.overrides[i]))...)
 		}
-		var written []api.Override
-		for _, c := range p.overrides[i] {
-			if c.New != nil {
-				written = append(written, *c.New)
-			}
-		}
+		written, _ := splitChanges(p.overrides[i])
 		remaining := slices.Concat(d.Overrides, leftAlone(p.stored[i], d.Overrides))
 		texts = append(texts, exemptionWarning(d.Policy.Name, written, remaining))
 	}
@@ -165,7 +200,7 @@ func noteRemovals(w io.Writer, policy string, changes []warnings.Change) {
 	var removed []string
 	for _, c := range changes {
 		if c.New == nil {
-			removed = append(removed, warnings.Subject(c.ID))
+			removed = append(removed, describe.Subject(c.ID))
 		}
 	}
 	if removed != nil {
@@ -197,7 +232,7 @@ func noteWhatStays(w io.Writer, d *policydoc.Doc, stored []api.Override) {
 		o := &stored[i]
 		switch base, wanted := overrides.Permanent(o), listed[o.ID()]; {
 		case base == nil:
-		case wanted == nil && overrides.IsTemporary(o) && belongsInFile(base):
+		case wanted == nil && overrides.IsTemporary(o) && isFromFile(base):
 			unlisted = append(unlisted, o.ID().String())
 		case wanted != nil && overrides.IsTemporary(o) && fulfills(base, wanted):
 			covered = append(covered, o.ID().String())

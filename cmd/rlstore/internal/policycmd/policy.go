@@ -14,6 +14,6 @@ func New(a *cli.App) *cobra.Command {
 		cli.NewGroup("override", "Assign a plan or custom limits to keys, or ban them",
 			newOverrideSet(a), newOverrideList(a), newOverrideRemove(a)))
 	cmd.SuggestFor = []string{"policies"}
-	cmd.Annotations = cli.Traits(cli.WarnsIfEmpty, cli.WarnsIfTwice)
+	cmd.Annotations = cli.Traits(cli.RejectsEmpty, cli.RejectsTwice)
 	return cmd
 }

@@ -19,11 +19,7 @@ const maxOverrideWarnings = 20
 
 func printWarnings(w io.Writer, list []warnings.Warning) {
 	for _, warning := range list {
-		label := "warning:"
-		if warning.IsNote {
-			label = "note:"
-		}
-		fmt.Fprintln(w, label, warning.ForCommandLine())
+		fmt.Fprintln(w, "warning:", warning.ForCommandLine())
 	}
 }
 

@@ -36,8 +36,6 @@ func (o *pruneOptions) checkFlags(cmd *cobra.Command) error {
 		return cli.Usagef("--namespace and --all only say what --prune may delete; add --prune, or remove them")
 	case o.all && hasNamespace:
 		return cli.Usagef("use either --namespace or --all, not both")
-	case hasNamespace && len(o.namespaces) == 0: // such as a variable that isn't set
-		return cli.Usagef("--namespace is empty; set it, or use --all")
 	case o.enabled && !o.all && !hasNamespace:
 		return cli.Usagef("--prune needs --namespace NS or --all, to say which policies it may delete")
 	}

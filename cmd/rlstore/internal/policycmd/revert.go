@@ -25,7 +25,8 @@ func newRevert(a *cli.App) *cobra.Command {
 		Long: `Restore a policy as it was at an earlier revision, which 'policy history' lists. This creates a new
 revision and doesn't change overrides.
 
-If this adds or removes the policy's pool, its buckets start full again, so the command asks first.`,
+If this adds or removes the policy's pool, its buckets start full again, so the command asks first.
+Like 'policy apply', it needs --force for a harmful edit, such as one that refills a monthly quota.`,
 		SuggestFor:  []string{"restore", "rollback", "undo"},
 		Example:     `  rlstore policy revert api 12`,
 		Annotations: cli.NeedsRole(api.RoleWrite),
@@ -57,6 +58,7 @@ If this adds or removes the policy's pool, its buckets start full again, so the 
 		}),
 	}
 	o.Register(cmd)
+	cli.RegisterForce(cmd, &o.Force)
 	confirmation.Register(cmd)
 	return cmd
 }
@@ -75,12 +77,6 @@ func confirmRevert(ctx context.Context, a *cli.App, c *client.Client, confirmati
 			if err := confirmLosses(a, confirmation, textsOf(warnings.DroppedByEdit(&current, r.Document))...); err != nil {
 				return err
 			}
-			missed, err := missedByEdit(ctx, c, &current, r.Document)
-			if err != nil {
-				return err
-			}
-			fmt.Fprint(a.Stderr, missed)
-			printWarnings(a.Stderr, warnings.Escapes(&current, r.Document))
 			return confirmEdits(a, confirmation, []api.Policy{current}, []policydoc.Doc{{Policy: *r.Document}})
 		}
 	}

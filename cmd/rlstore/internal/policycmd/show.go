@@ -1,6 +1,7 @@
 package policycmd
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -55,7 +56,8 @@ func writePolicies(w io.Writer, policies []api.Policy) {
 
 // warnAboutEnforcement prints a warning if enforcement is shadow or off for the whole cluster.
 func warnAboutEnforcement(ctx context.Context, a *cli.App, c *client.Client) {
-	if e, err := c.Enforcement(ctx); err == nil && e.Enforcement != api.EnforcementEnforce {
+	// Unlike the setting's own route, this one doesn't reject a token with namespaces, which would raise an alert.
+	if e, err := c.Cluster(ctx); err == nil && cmp.Or(e.Enforcement, api.EnforcementEnforce) != api.EnforcementEnforce {
 		fmt.Fprintln(a.Stderr, describe.EnforcementWarning(e.Enforcement))
 	}
 }
@@ -121,7 +123,7 @@ func permanentOverrides(ctx context.Context, c *client.Client, policy string) ([
 	stored, err := overridesAndBans(ctx, c, policy)
 	list := []fileOverride{}
 	for _, o := range stored {
-		if base := overrides.Permanent(&o); base != nil && belongsInFile(base) {
+		if base := overrides.Permanent(&o); base != nil && (base.FromFile || hasUnknownOwner(base)) {
 			list = append(list, asInFile(base))
 		}
 	}
@@ -132,6 +134,15 @@ func permanentOverrides(ctx context.Context, c *client.Client, policy string) ([
 // same order as in JSON.
 func policyYAML(p policyFile) ([]byte, error) {
 	p.ZoneRules = nil // the server adds them
+	p.Limits, p.Pool = withoutDefaultBursts(p.Limits), withoutDefaultBursts(p.Pool)
+	if a := p.Anonymous; a != nil {
+		p.Anonymous = &api.AnonymousPolicy{
+			Limits: withoutDefaultBursts(a.Limits), Pool: withoutDefaultBursts(a.Pool), MaxKeys: a.MaxKeys,
+		}
+	}
+	for i, o := range p.Overrides {
+		p.Overrides[i].Limits = withoutDefaultBursts(o.Limits)
+	}
 	text, err := json.Marshal(p)
 	if err != nil {
 		return nil, err
@@ -142,6 +153,17 @@ func policyYAML(p policyFile) ([]byte, error) {
 	}
 	setYAMLStyle(doc.Content[0], 0)
 	return yaml.Marshal(&doc)
+}
+
+// withoutDefaultBursts leaves out each burst that equals its rate, so that it follows if someone edits the rate.
+func withoutDefaultBursts(limits []api.Limit) []api.Limit {
+	limits = slices.Clone(limits)
+	for i, l := range limits {
+		if l.Burst == l.Rate {
+			limits[i].Burst = 0
+		}
+	}
+	return limits
 }
 
 // setYAMLStyle sets the style of a node and its children: block style, except that deeply nested mappings such as

@@ -1,18 +1,14 @@
 package policycmd
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
-	"reflect"
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/policy"
-	"github.com/rlstore/rlstore/internal/policy/describe"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/policy/policydoc"
 	"github.com/rlstore/rlstore/internal/policy/warnings"
@@ -87,24 +83,4 @@ func warnAboutEdits(w io.Writer, before []api.Policy, after []policydoc.Doc) (re
 		resets = append(resets, warnings.ResetParts(old, &d.Policy)...)
 	}
 	return strings.Join(textsOf(warnings.Resets(resets)), "")
-}
-
-// missedByEdit returns a line that warns of the bans and overrides that a new check.key no longer reaches, or "".
-func missedByEdit(ctx context.Context, c *client.Client, old, new *api.Policy) (string, error) {
-	if new.Check == nil || reflect.DeepEqual(old.Check, new.Check) {
-		return "", nil
-	}
-	stored, err := overridesAndBans(ctx, c, old.Name)
-	var names []string
-	var why string
-	for _, o := range stored {
-		if missed, ok := warnings.NewlyMissed(old.Check, new.Check, &o); ok {
-			names = append(names, warnings.Subject(o.ID()))
-			why = missed.ForCommandLine()
-		}
-	}
-	if names == nil {
-		return "", err
-	}
-	return fmt.Sprintf("warning: policy %s: the new check.key misses %s: %s\n", old.Name, describe.Some(names), why), nil
 }

@@ -12,11 +12,11 @@ public class Main {
     var limit = new LimitDocument().algorithm(LimitDocument.AlgorithmEnum.FIXED_WINDOW).rate(5L).per("month")
         .keep(1L).credits(true).warnAt(new LimitDocumentWarnAt("80%,100%"));
     var policy = policies.policyPut("api", new PolicyDocument().addLimitsItem(limit),
-        null, null, null, null, null, null, null);
+        null, null, null, null, null, null, null, null);
     var decision = takes.take(new TakeRequest().policy("api").key("alice"), null, null, null);
 
     var override = new OverrideDocument().key("eve").action(OverrideDocument.ActionEnum.DENY);
-    policies.overridePut("api", override, null, null, null, null, null);
+    policies.overridePut("api", override, null, null, null, null, null, null);
 
     long large = 1L << 40;
     var expiry = new CreditRequestExpiresAt(java.time.Instant.now().plusSeconds(3600).toString());

@@ -1,0 +1,141 @@
+package policycmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"iter"
+	"slices"
+	"sync"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/policy/hazards"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
+	"github.com/rlstore/rlstore/internal/policy/policydoc"
+)
+
+// The node decides whether to refuse a change. A command that sends several changes applies the node's rules first, so
+// that a refusal doesn't stop it halfway.
+
+// remotePolicy shows a policy in the cluster to package hazards. It reads the overrides only if a rule needs them.
+type remotePolicy struct {
+	hazards.Stored
+	err error // of reading them
+}
+
+// newRemotePolicy returns a view of doc. list returns all of its overrides and bans, and is called at most once.
+func newRemotePolicy(ctx context.Context, c *client.Client, doc *api.Policy,
+	list func() ([]api.Override, error)) *remotePolicy {
+	p := new(remotePolicy)
+	all := sync.OnceValue(func() (all []api.Override) {
+		all, p.err = list()
+		return all
+	})
+	those := func(is func(api.Override) bool) iter.Seq[api.Override] {
+		return func(yield func(api.Override) bool) {
+			for _, o := range all() {
+				if is(o) && !yield(o) {
+					return
+				}
+			}
+		}
+	}
+	applying := sync.OnceValue(func() func(api.OverrideID) *api.Override { return overrides.Lookup(all()) })
+	p.Stored = hazards.Stored{
+		Policy:     doc,
+		Overrides:  those(func(api.Override) bool { return true }),
+		Exemptions: those(func(o api.Override) bool { return o.Action == api.ActionAllow }),
+		Applying:   func(id api.OverrideID) *api.Override { return applying()(id) },
+		IsUsed: func(key string) bool {
+			return slices.ContainsFunc([]string{doc.Name, api.Anonymous(doc.Name)}, func(part string) bool {
+				x, err := c.Explain(ctx, part, key, 1)
+				return err == nil && cli.HasSpent(&x)
+			})
+		},
+	}
+	return p
+}
+
+// findHazards returns what the node would refuse in the steps of a plan.
+func (p *plan) findHazards(ctx context.Context, c *client.Client) (list []hazards.Hazard, _ error) {
+	for i := range p.docs {
+		d, old := &p.docs[i], &p.before[i]
+		remote := newRemotePolicy(ctx, c, old, func() ([]api.Override, error) {
+			if d.HasOverrides || old.Revision == 0 {
+				return p.stored[i], nil
+			}
+			return overridesAndBans(ctx, c, old.Name)
+		})
+		if old.Revision == 0 {
+			remote.Policy = nil
+		}
+		put, removed := splitChanges(p.overrides[i])
+		list = append(list, hazardsOfFile(remote.Stored, d, put, removed)...)
+		if remote.err != nil {
+			return nil, cli.WithSubject("policy "+old.Name, remote.err)
+		}
+	}
+	for i, old := range p.doomed {
+		remote := newRemotePolicy(ctx, c, &p.doomed[i], func() ([]api.Override, error) {
+			return overridesAndBans(ctx, c, old.Name)
+		})
+		list = append(list, hazards.OfDeletion(remote.Stored, p.format)...)
+		if remote.err != nil {
+			return nil, cli.WithSubject("policy "+old.Name, remote.err)
+		}
+	}
+	return list, nil
+}
+
+// hazardsOfFile returns the hazards of storing the policy of d, and then editing its overrides.
+func hazardsOfFile(stored hazards.Stored, d *policydoc.Doc, put []api.Override,
+	removed []api.OverrideID) []hazards.Hazard {
+	list := hazards.OfPolicy(stored, &d.Policy)
+	stored.Policy = &d.Policy
+	list = append(list, hazards.OfOverrides(stored, put, removed)...)
+	if hasSecret(list) {
+		return list
+	}
+	for _, o := range put {
+		isNewDeny := func() bool { return cmp.Or(stored.Applying(o.ID()), new(api.Override)).Action != o.Action }
+		if slices.Contains(d.Zeroed, o.ID()) && isNewDeny() {
+			list = append(list, hazards.Hazard{Text: o.ID().String() + ": " + policydoc.ZeroedAdvice, IsInvalid: true})
+		}
+	}
+	return list
+}
+
+// printHazards lists hazards for a command that can't know what the real cluster already has.
+func printHazards(w io.Writer, list []hazards.Hazard) {
+	for _, h := range list {
+		fmt.Fprintln(w, "warning: unless the cluster already has this, apply will refuse it:", h.Text)
+	}
+}
+
+// hasSecret reports whether an edit's keys must stay out of the output, which often ends up in a CI log.
+func hasSecret(list []hazards.Hazard) bool {
+	return slices.ContainsFunc(list, func(h hazards.Hazard) bool { return h.HasSecret })
+}
+
+// checkOverrides returns the node's refusal of a list of writes, or nil. stored has all overrides and bans, or is nil.
+func checkOverrides(ctx context.Context, c *client.Client, doc *api.Policy, list, stored []api.Override) error {
+	remote := newRemotePolicy(ctx, c, doc, func() ([]api.Override, error) {
+		if stored != nil {
+			return stored, nil
+		}
+		return overridesAndBans(ctx, c, doc.Name)
+	})
+	var explainErr error
+	if stored == nil { // the list is short, and the policy may have millions
+		remote.Applying = func(id api.OverrideID) *api.Override {
+			x, err := c.Explain(ctx, doc.Name, cmp.Or(id.Key, id.Network), 1)
+			explainErr = cmp.Or(explainErr, err)
+			return overrides.Applying(&x, id)
+		}
+	}
+	refusal := hazards.Refusal(hazards.OfOverrides(remote.Stored, list, nil), false)
+	return cmp.Or(remote.err, explainErr, refusal)
+}

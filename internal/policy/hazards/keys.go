@@ -1,0 +1,156 @@
+package hazards
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
+	"github.com/rlstore/rlstore/internal/text/human"
+	"github.com/rlstore/rlstore/internal/util/clientip"
+	"github.com/rlstore/rlstore/internal/util/keyhash"
+)
+
+// These rules find overrides that no caller's key would match.
+
+var hashForm = regexp.MustCompile(`^[0-9a-f]{32}$`)
+
+// headerSources returns the header and secret sources that a check uses. Every request has an address, so the sources
+// after one don't count.
+func headerSources(check *api.Check) []string {
+	if i := slices.Index(check.Key, overrides.AddressSource(check)); i >= 0 {
+		return check.Key[:i]
+	}
+	return check.Key
+}
+
+func hasPrefix(prefix string) func(string) bool {
+	return func(source string) bool { return strings.HasPrefix(source, prefix) }
+}
+
+func hasSource(check *api.Check, prefix string) bool {
+	return slices.ContainsFunc(headerSources(check), hasPrefix(prefix))
+}
+
+// displaced returns the header and secret sources of old that next removes, or puts behind another one.
+func displaced(old, next *api.Check) []string {
+	before, after := headerSources(old), headerSources(next)
+	for len(before) > 0 && len(after) > 0 && strings.EqualFold(before[0], after[0]) {
+		before, after = before[1:], after[1:]
+	}
+	return before
+}
+
+// isRawSecret reports whether o names a key as callers send it, although a check only passes on its hash.
+func isRawSecret(check *api.Check, o *api.Override) bool {
+	hashesAll := hasSource(check, api.KeySecret) && forgeableHeader(check) == ""
+	return hashesAll && !overrides.NamesAddresses(o) && o.Key != "*" && !hashForm.MatchString(o.Key)
+}
+
+// rawSecret names only the key's hash, because errors end up in logs.
+func rawSecret(policyName string, o *api.Override) Hazard {
+	if overrides.IsShared(*o) {
+		return hazard("policy %s counts requests by the hash of their key, so a pattern would match none of them; "+
+			"name each key's hash", policyName)
+	}
+	h := hazard("policy %s counts requests by the hash of their key, so an override for the key itself would have no "+
+		"effect, and the read role could see it; use its hash, %s (--secret)", policyName, keyhash.Of(o.Key))
+	h.HasSecret = true
+	return h
+}
+
+// missedCallers finds why o matches none of the callers that it seems to name.
+func missedCallers(check *api.Check, o *api.Override) (_ Hazard, ok bool) {
+	if human.IsRounded(o.Key) {
+		return hazard("the key %s looks like a number that a spreadsheet has rounded; export it as text", o.Key), true
+	}
+	if overrides.NamesAddresses(o) && overrides.AddressSource(check) == "" && !hasSource(check, api.KeyHeader) {
+		return hazard("the policy's check.key has no address, so no request would match %s; "+
+			"use a policy with check: {key: [address]}, and check that policy first", o.ID()), true
+	}
+	network, isAddress := policy.NetworkOfKey(o.Key + o.Network)
+	meant, differs := overrides.MeantNetwork(check, o.Key+o.Network)
+	isNarrower := network.Bits() > meant.Bits()
+	pasted := clientip.Parse(strings.TrimSpace(o.Key))
+	const useNetwork = "; use the network %s (--network)"
+	switch {
+	case !isAddress && pasted.IsValid():
+		return hazard("the key %q has a port, brackets or spaces, so it would match no caller's address; use %s",
+			o.Key, keyOf(check, pasted.String())), true
+	case !isAddress:
+	case network.IsSingleIP() && slices.ContainsFunc(check.Key, overrides.IsAddressHeader): // it may be the whole key
+	case isNarrower:
+		return hazard("callers at that address are counted by their /%d, so none would match %s"+useNetwork,
+			meant.Bits(), o.ID(), meant), true
+	case o.Key != "" && (differs || o.Key != keyOf(check, network.Addr().String())):
+		return hazard("the key %s would match only that text, and no caller's address"+useNetwork, o.Key, meant), true
+	}
+	return Hazard{}, false
+}
+
+// keyOf returns the key of a caller with this address.
+func keyOf(check *api.Check, address string) string {
+	if overrides.AddressSource(check) == api.KeyNetwork {
+		return clientip.NetworkKey(clientip.Parse(address))
+	}
+	return clientip.Key(clientip.Parse(address))
+}
+
+// literalKey returns the key that o would match if an application used its text as it is.
+func literalKey(o *api.Override) string {
+	if network, _ := policy.NetworkOfKey(o.Network); network.IsSingleIP() {
+		return network.Addr().String()
+	}
+	return cmp.Or(o.Key, o.Network)
+}
+
+// isNewlyMissed reports whether requests that match o under the old check would escape it under the next.
+func isNewlyMissed(old, next *api.Check, o *api.Override) bool {
+	if o.Key == "*" {
+		return false
+	}
+	misses := func(check *api.Check) bool {
+		_, isMissed := missedCallers(check, o)
+		return isMissed || isRawSecret(check, o)
+	}
+	loses := func(prefix string) bool { return slices.ContainsFunc(displaced(old, next), hasPrefix(prefix)) }
+	switch {
+	case misses(old):
+		return false
+	case misses(next):
+		return true
+	case overrides.NamesAddresses(o):
+		return overrides.EscapingHeader(next, o) != "" && overrides.EscapingHeader(old, o) == ""
+	case hashForm.MatchString(o.Key) && hasSource(old, api.KeySecret):
+		return loses(api.KeySecret)
+	}
+	return loses(api.KeyHeader)
+}
+
+// forgeableHeader returns a header whose value becomes the key although visitors choose it, or "".
+func forgeableHeader(check *api.Check) string {
+	for _, source := range headerSources(check) {
+		if header, ok := strings.CutPrefix(source, api.KeyHeader); ok && !overrides.IsAddressHeader(source) {
+			return header
+		}
+	}
+	return ""
+}
+
+func firstExemptAddress(stored Stored) *api.Override {
+	for o := range stored.Exemptions {
+		if overrides.NamesAddresses(&o) {
+			return &o
+		}
+	}
+	return nil
+}
+
+func forgedExemption(policyName, header string, exemption *api.Override) Hazard {
+	return hazard("policy %s would exempt %s, and use the header %s as the key, so any visitor could become exempt by "+
+		"sending such an address in it; use secret:%[3]s in check.key, or exempt the addresses in a separate policy",
+		policyName, exemption.ID(), header)
+}
