@@ -311,7 +311,9 @@ describe("fetch", () => {
 
 test("stacked middlewares report the tightest limit of a stub's decisions", async () => {
   const limited = (limit, handler) => {
-    const headers = { "X-RateLimit-Limit": `${limit}`, "X-RateLimit-Remaining": `${limit - 1}`, "X-RateLimit-Reset": "9" };
+    const headers = {
+      "X-RateLimit-Limit": `${limit}`, "X-RateLimit-Remaining": `${limit - 1}`, "X-RateLimit-Reset": "9",
+    };
     const stub = { take: async () => ({ allowed: true, headers }) };
     return forFetch(stub, { policy: `p${limit}`, key: () => "k" }, handler);
   };
