@@ -7,6 +7,9 @@ type ExplainRequest struct {
 	Cost      *int64 `json:"cost,omitempty"` // nil means 1
 	Anonymous bool   `json:"anonymous,omitempty"`
 	Priority  bool   `json:"priority,omitempty"`
+	// Fallback says that the key stands in for a customer's missing one. The request then fails with [KeyRequired] if
+	// the policy has keep and no anonymous section.
+	Fallback bool `json:"fallback,omitempty"`
 }
 
 // Explanation is the response to an [ExplainRequest]. It says whether the take would be allowed now, and why.

@@ -40,6 +40,7 @@ const (
 	AlreadySettled       Code = "already-settled"
 	PermitRequired       Code = "permit-required"
 	NeedsForce           Code = "needs-force"
+	KeyRequired          Code = "key-required"
 )
 
 // Outcome says whether a failed request took effect.
@@ -96,6 +97,7 @@ var Codes = []CodeInfo{
 		"This policy limits concurrency; use POST /v1/permits", false, NotApplied},
 	{26, DiskFull, http.StatusServiceUnavailable, "The disk is almost full", true, NotApplied},
 	{27, NeedsForce, http.StatusConflict, "The change would probably do harm, so it needs force", false, NotApplied},
+	{28, KeyRequired, http.StatusBadRequest, "This policy bills its keys, so a request needs one", false, NotApplied},
 }
 
 var (

@@ -47,6 +47,17 @@ func (d entryPoint) PeekHeld(ctx context.Context, body any, afterMS int64) (api.
 	return peek, nil
 }
 
+func (d entryPoint) Explain(ctx context.Context, take api.ExplainRequest) (api.Explanation, error) {
+	req := newJSONRequest(http.MethodPost, "/v1/explain")
+	req.JSON = take
+	req.ReadOnly = true
+	explanation, err := sendAndDecode[api.Explanation](ctx, d.c, req)
+	if err != nil {
+		return explanation, asProblem(err)
+	}
+	return explanation, nil
+}
+
 func (d entryPoint) TakeOnNode(ctx context.Context, take api.TakeRequest) (api.Decision, error) {
 	hadID := take.RequestID != ""
 	take.RequestID = cmp.Or(take.RequestID, rand.Text()) // so that retries charge once

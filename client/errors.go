@@ -242,6 +242,7 @@ func invalidRequest(format string, args ...any) error {
 // errorsByCode maps problem codes to errors. Other codes only say whether the call was applied.
 var errorsByCode = map[api.Code]error{
 	api.InvalidRequest:       ErrInvalidRequest,
+	api.KeyRequired:          ErrInvalidRequest,
 	api.MethodNotAllowed:     ErrInvalidRequest,
 	api.PayloadTooLarge:      ErrInvalidRequest,
 	api.UnsupportedMediaType: ErrInvalidRequest,

@@ -80,7 +80,9 @@ func (c *Client) Explain(ctx context.Context, policy, key string, cost int64,
 		return api.Explanation{}, invalidRequest("Explain accepts no option except Anonymous and Priority")
 	}
 	name, anonymous := api.CutAnonymous(item.Policy)
-	req.JSON = api.ExplainRequest{Policy: name, Key: key, Cost: &cost, Anonymous: anonymous, Priority: item.Priority}
+	req.JSON = api.ExplainRequest{
+		Policy: name, Key: key, Cost: &cost, Anonymous: anonymous, Priority: item.Priority, Fallback: item.IsFallback,
+	}
 	req.ReadOnly = true
 	req.err = toClientError(cmp.Or(api.CheckKey(key), api.CheckCost(cost)))
 	return sendAndDecode[api.Explanation](ctx, c, req)

@@ -205,7 +205,7 @@ func headerOf(r *http.Request, name string) string {
 	if strings.EqualFold(name, "Host") { // net/http removes it from the headers
 		return strings.ToLower(r.Host)
 	}
-	return strings.TrimSpace(r.Header.Get(name))
+	return keyhash.UsualSpelling(strings.TrimSpace(r.Header.Get(name)))
 }
 
 // addressOf returns the address that the outermost proxy saw, if any. End users can forge all entries to the

@@ -31,6 +31,9 @@ func TestACheckChargesTheFirstSourceThatARequestHas(t *testing.T) {
 		headers     []string
 	}{
 		{"team/web", keyhash.Of("secret"), []string{"X-Api-Key: secret", "X-User: nobody"}},
+		{"team/web", "cc9b1550d4cb5d22909bcb07a2e79e78", []string{"X-Api-Key: Bearer k"}},
+		{"team/web", "cc9b1550d4cb5d22909bcb07a2e79e78", []string{"X-Api-Key: bearer  k"}},
+		{"team/web", "Basic k", []string{"X-User: BASIC\tk"}},
 		{"team/web", "ann", []string{"X-Api-Key: ", "X-User: ann"}},
 		{"team/web", keyhash.Of(long), []string{"X-User: " + long}},
 		{"team/web", keyhash.Of("\xff"), []string{"X-User: \xff"}},

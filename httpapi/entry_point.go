@@ -34,9 +34,10 @@ type Host interface {
 	// LimitSet returns a policy's own limits and on_unavailable setting, if the host has them.
 	LimitSet(name string) (*policy.Set, bool)
 
-	// PeekHeld and ListCredits answer the reads that don't fit into a batch.
+	// PeekHeld, ListCredits and Explain answer the reads that don't fit into a batch.
 	PeekHeld(r *Request, body any, afterMS uint32) (response any, err error)
 	ListCredits(w http.ResponseWriter, r *Request) error
+	Explain(w http.ResponseWriter, r *Request) error
 
 	// ReadyInOutage returns the checks of /readyz?outage=ok.
 	ReadyInOutage() []api.ReadinessCheck

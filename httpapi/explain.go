@@ -16,11 +16,16 @@ type explainBody struct {
 	Cost      *int64  `json:"cost"`
 	Anonymous bool    `json:"anonymous"`
 	Priority  bool    `json:"priority"`
+	Fallback  bool    `json:"fallback"`
 }
 
-// explain says why a take would be allowed or denied. It peeks at the bucket, and adds what the
+func (h *Handler) explain(w http.ResponseWriter, r *request) error { return h.host.Explain(w, r) }
+
+func (n nodeHost) Explain(w http.ResponseWriter, r *request) error { return n.explainTake(w, r) }
+
+// explainTake says why a take would be allowed or denied. It peeks at the bucket, and adds what the
 // catalog knows about the key.
-func (h *Handler) explain(w http.ResponseWriter, r *request) error {
+func (h *Handler) explainTake(w http.ResponseWriter, r *request) error {
 	var req explainBody
 	if err := readJSON(r, &req); err != nil {
 		return err
@@ -38,6 +43,10 @@ func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 	p, err := h.policy(r, name)
 	if err != nil {
 		return err
+	}
+	if req.Fallback && billsFallbacks(&p.Doc) {
+		return api.NewProblem(api.KeyRequired, "policy %q has keep, so a request without a key would be billed to its "+
+			"address; put the rate limit after authentication, or add an anonymous section to the policy", name)
 	}
 	clusterEnforcement := h.Catalog.CatalogView().Enforcement.Enforcement
 	var own *policy.Set // replies lack the headroom and the overage
@@ -93,6 +102,12 @@ func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 		}
 	}
 	return respondOK(w, out)
+}
+
+// billsFallbacks reports whether a policy bills anonymous takes like a customer's. A policy on trial rejects nothing.
+func billsFallbacks(p *api.Policy) bool {
+	isBilled := slices.ContainsFunc(p.Limits, func(l api.Limit) bool { return l.Keep > 0 })
+	return isBilled && p.Anonymous == nil && p.Enforcement == api.EnforcementEnforce
 }
 
 // lowerHeadroom corrects the headroom of the limit with credits, which shrinks as takes with priority use it. It is what a peek with

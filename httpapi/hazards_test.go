@@ -58,6 +58,9 @@ func TestAHarmfulEditIsRefusedUnlessForced(t *testing.T) {
 		"anonymous beside a pool": {unbilled + somePool + "}", []string{"PUT  " + unbilled + somePool + strangers + "}"}, "add pool"},
 		"anonymous beside max_keys": {unbilled + strangers + "}",
 			[]string{"PUT  " + unbilled + strangers + `,"max_keys":9}`}, "add max_keys"},
+		"a secret in the clear":  {unbilled + "}", []string{"PUT  " + checkBy(`"header:x-api-key"`)}, "use secret:X-Api-Key"},
+		"a token in the clear":   {unbilled + "}", []string{"PUT  " + checkBy(`"header:Authorization"`)}, "use secret:Authorization"},
+		"a forged address":       {unbilled + "}", []string{"PUT  " + checkBy(`"header:X-Forwarded-For"`)}, "use address"},
 		"address before network": {unbilled + "}", []string{"PUT  " + checkBy(`"address","network"`)}, "use two policies"},
 
 		"only the short limit": {withPlans + "}", []string{`PUT /overrides {"key":"k","limits":[` + perSecond + `]}`}, "lose its quota (m: "},

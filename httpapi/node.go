@@ -11,7 +11,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// nodeHost is the [Host] of a node, which has a limiter and a catalog. Its ListCredits is in credits.go.
+// nodeHost is the [Host] of a node, which has a limiter and a catalog. See also credits.go and explain.go.
 type nodeHost struct{ *Handler }
 
 func (nodeHost) WithTimeout(r *request, timeout time.Duration) (context.Context, context.CancelFunc) {

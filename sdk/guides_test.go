@@ -185,7 +185,7 @@ app.add_middleware(RateLimitMiddleware, **options)`, `uvicorn.run(app, port=int(
 }
 
 func serveWithCORS(t *testing.T, c *client.Client, origin string) (url string) {
-	limit := rlhttp.New(c, "api", rlhttp.WithKey(rlhttp.ByHeader("X-Api-Key")))
+	limit := rlhttp.New(c, "api", rlhttp.WithKey(rlhttp.Hashed(rlhttp.ByHeader("X-Api-Key"))))
 	mux := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, browser.Work) })
 	handler := cors.New(cors.Options{
 		AllowedOrigins: []string{origin},

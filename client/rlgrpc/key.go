@@ -2,12 +2,14 @@ package rlgrpc
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/netip"
 
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
+	"github.com/rlstore/rlstore/client/internal/middleware"
 	"github.com/rlstore/rlstore/internal/util/clientip"
 	"github.com/rlstore/rlstore/internal/util/keyhash"
 )
@@ -45,16 +47,58 @@ func ByIP(trusted ...netip.Prefix) KeyFunc {
 	}
 }
 
-// ByMetadata charges the value of a metadata key, for example an API key that has already been verified.
+// ByMetadata charges the value of a metadata key, for example a customer id that your gateway has set.
 // A call has no key if it does not have the metadata key exactly once.
+//
+// Operators can see keys, so pass credentials, such as authorization or x-api-key, through [Hashed]. Otherwise, calls
+// that have them fail with Internal. ByMetadata panics for x-forwarded-for, which callers can forge; use [ByIP].
 func ByMetadata(name string) KeyFunc {
-	return func(ctx context.Context, _ string) string {
-		v := metadata.ValueFromIncomingContext(ctx, name)
-		if len(v) != 1 {
-			return ""
-		}
-		return v[0]
+	if clientip.IsHopList(name) {
+		panic("rlgrpc: callers can forge " + name + ", so it can't be a key; " + useByIP)
 	}
+	if keyhash.IsSecretHeader(name) {
+		return metadataName(name).secret
+	}
+	return metadataName(name).value
+}
+
+const useByIP = `pass your proxies' network, as in rlgrpc.WithKey(rlgrpc.ByIP(netip.MustParsePrefix("10.0.0.0/8")))`
+
+var (
+	errUntrustedProxy = errors.New("the call has x-forwarded-for from a proxy that isn't trusted, so all of that " +
+		"proxy's users would share one bucket; " + useByIP)
+	errRawSecret = errors.New("the key would be a secret, which the cluster would store and show to operators; " +
+		"write rlgrpc.Hashed(rlgrpc.ByMetadata(name))")
+)
+
+type metadataName string
+
+func (name metadataName) value(ctx context.Context, _ string) string {
+	v := metadata.ValueFromIncomingContext(ctx, string(name))
+	if len(v) != 1 {
+		return ""
+	}
+	return v[0]
+}
+
+// secret is a method of its own so that [Interceptor.checkKey] can recognize it.
+func (name metadataName) secret(ctx context.Context, method string) string {
+	return name.value(ctx, method)
+}
+
+// checkKey returns an error if the key that f has found for a call must not be used.
+func (i *Interceptor) checkKey(ctx context.Context, f KeyFunc) error {
+	if middleware.IsSameMethod(f, metadataName("").secret) {
+		return errRawSecret
+	}
+	p, ok := peer.FromContext(ctx)
+	if !i.hasDefaultKey || !ok || p.Addr == nil {
+		return nil
+	}
+	if middleware.IsInternalProxy(p.Addr.String(), metadata.ValueFromIncomingContext(ctx, "x-forwarded-for")) {
+		return errUntrustedProxy
+	}
+	return nil
 }
 
 // Hashed keeps secret keys out of the cluster. It charges the first 32 hex digits of a key's SHA-256.

@@ -35,7 +35,7 @@ import (
 )
 
 // Taker is the part of [client.Client] that the interceptor requires. If you wrap a client, also implement
-// [client.Client.Refund], which the interceptor needs for refunds.
+// [client.Client.Refund] for refunds, and [client.Client.Explain] to check whether a policy would bill an address.
 //
 // If Refund returns or wraps the client's error for an outage, it is retried in the background, without the request's
 // context or its values. A panic in a retry is logged and ends the retries.
@@ -56,22 +56,31 @@ type Interceptor struct {
 	failOpen  bool
 	onError   func(ctx context.Context, method string, err error)
 	outage    *middleware.Outage
+	fallbacks *middleware.Fallbacks
+
+	hasDefaultKey bool
 }
 
 // Option configures an interceptor.
 type Option func(*Interceptor)
 
-// WithKey sets the key to charge for a call. The default is [ByPeer]. Calls without a key fail with
-// InvalidArgument, unless you use [WithAnonymous].
+// WithKey sets the key to charge for a call. Calls without a key fail with InvalidArgument, unless you use
+// [WithAnonymous].
+//
+// The default is the peer's address. All users of a proxy would share that key, so a call fails with Internal if a
+// private or loopback peer sends x-forwarded-for. Pass [ByIP] with your proxies' networks, or [ByPeer] to ignore it.
 func WithKey(f KeyFunc) Option { return func(i *Interceptor) { i.key = f } }
 
 // WithAnonymous sets the key for calls that have none from [WithKey], for example [ByPeer]. Their takes
 // are anonymous, so the policy can have separate limits for them. The function for WithKey must return "" if
 // an API key is not valid. Otherwise, callers could invent keys to avoid these limits.
+//
+// A policy with keep and without an anonymous section would bill the address, so such calls fail with InvalidArgument.
 func WithAnonymous(f KeyFunc) Option { return func(i *Interceptor) { i.anonymous = f } }
 
-// WithCost sets how many tokens a call costs. Calls that cost 0 or less pass without a take. By default, every call
-// costs 1, except that grpc.health.v1.Health calls are free so that health probes don't fail during a cluster outage.
+// WithCost sets how many tokens a call costs. Calls that cost 0 pass without a take, and a negative cost is invalid. By
+// default, every call costs 1, except that grpc.health.v1.Health calls are free so that health probes don't fail during
+// a cluster outage.
 func WithCost(f func(ctx context.Context, method string) int64) Option {
 	return func(i *Interceptor) { i.cost = f }
 }
@@ -104,13 +113,16 @@ func OnError(f func(ctx context.Context, method string, err error)) Option {
 func New(t Taker, policy string, opts ...Option) *Interceptor {
 	var log middleware.ErrorLog
 	i := &Interceptor{
-		taker: t, policy: policy, key: ByPeer, outage: new(middleware.Outage),
+		taker: t, policy: policy, outage: new(middleware.Outage), fallbacks: new(middleware.Fallbacks),
 		anonymous: func(context.Context, string) string { return "" },
 		cost:      defaultCost,
 		onError:   func(_ context.Context, _ string, err error) { log.Print(err) },
 	}
 	for _, o := range opts {
 		o(i)
+	}
+	if i.hasDefaultKey = i.key == nil; i.hasDefaultKey {
+		i.key = ByPeer
 	}
 	return i
 }
@@ -175,14 +187,22 @@ func (i *Interceptor) take(ctx context.Context, method string, m *limitMetadata)
 		}
 	}()
 	take := middleware.Request{Taker: i.taker, Policy: i.policy, Cost: i.cost(ctx, method), Refundable: i.refundIf != nil}
-	if take.Cost <= 0 {
+	if take.Cost == 0 {
 		return m.in(ctx), nil
 	}
-	if take.Key = i.key(ctx, method); take.Key == "" {
-		take.Key, take.Options = i.anonymous(ctx, method), []client.TakeOption{client.Anonymous()}
+	keyFunc := i.key
+	if take.Key = keyFunc(ctx, method); take.Key == "" {
+		keyFunc = i.anonymous
+		take.Key = keyFunc(ctx, method)
+		take.Options = []client.TakeOption{client.Anonymous()}
+		take.Fallbacks = i.fallbacks
 	}
 	if take.Key == "" {
 		return nil, status.Error(codes.InvalidArgument, "the call does not identify its sender")
+	}
+	if err := i.checkKey(ctx, keyFunc); err != nil {
+		i.onError(ctx, method, err)
+		return nil, statusOf(ctx, &take, err)
 	}
 	if i.options != nil {
 		take.Options = append(take.Options, i.options(ctx, method)...)

@@ -49,7 +49,7 @@ func serve(t *testing.T, i *rlgrpc.Interceptor) healthpb.HealthClient {
 func withKey(t *testing.T, key string) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	t.Cleanup(cancel)
-	return metadata.AppendToOutgoingContext(ctx, "x-api-key", key)
+	return metadata.AppendToOutgoingContext(ctx, "x-customer", key)
 }
 
 // check makes a unary call with an API key, and returns the response's header.
@@ -58,7 +58,7 @@ func check(t *testing.T, c healthpb.HealthClient, key string) (header metadata.M
 	return header, err
 }
 
-var byKey = rlgrpc.WithKey(rlgrpc.ByMetadata("x-api-key"))
+var byKey = rlgrpc.WithKey(rlgrpc.ByMetadata("x-customer"))
 
 // charging is like [rlgrpc.New], but the calls of the health service cost a token.
 func charging(t rlgrpc.Taker, policy string, opts ...rlgrpc.Option) *rlgrpc.Interceptor {
@@ -242,7 +242,7 @@ func TestOpenFallbackPassesWithoutHeaders(t *testing.T) {
 func TestCallsWithoutAValidKeyAreAnonymous(t *testing.T) {
 	s := rltest.New(t, "name: api\nlimits: [{rate: 100, per: 1s}]\nanonymous: {limits: [{rate: 5, per: 1s}]}\n")
 	customer := func(ctx context.Context, _ string) string {
-		return map[string]string{"k1": "ann"}[metadata.ValueFromIncomingContext(ctx, "x-api-key")[0]]
+		return map[string]string{"k1": "ann"}[metadata.ValueFromIncomingContext(ctx, "x-customer")[0]]
 	}
 	address := func(context.Context, string) string { return "192.0.2.7" }
 	c := serve(t, charging(s.Client(), "api", rlgrpc.WithKey(customer), rlgrpc.WithAnonymous(address)))

@@ -226,12 +226,12 @@ func TestADenialRefundsTheHTTPMiddlewareInFront(t *testing.T) {
 	s := grpc.NewServer(grpc.UnaryInterceptor(charging(c, "search", byKey).Unary))
 	defer s.Stop()
 	healthpb.RegisterHealthServer(s, health.NewServer())
-	h := rlhttp.New(c, "quota", rlhttp.WithKey(rlhttp.ByHeader("X-Api-Key")))(s)
+	h := rlhttp.New(c, "quota", rlhttp.WithKey(rlhttp.ByHeader("X-Customer")))(s)
 	const emptyMessage = "\x00\x00\x00\x00\x00"
 	for range 10 {
 		r := httptest.NewRequest("POST", "/grpc.health.v1.Health/Check", strings.NewReader(emptyMessage))
 		r.ProtoMajor = 2
-		r.Header = http.Header{"Content-Type": {"application/grpc"}, "X-Api-Key": {"ann"}}
+		r.Header = http.Header{"Content-Type": {"application/grpc"}, "X-Customer": {"ann"}}
 		h.ServeHTTP(httptest.NewRecorder(), r)
 	}
 	state, err := c.Peek(t.Context(), "quota", "ann")

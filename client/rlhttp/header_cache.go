@@ -7,6 +7,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/client/internal/middleware"
 	"github.com/rlstore/rlstore/internal/util/limitheader"
 )
 
@@ -15,11 +16,6 @@ const (
 	explainRetry   = 5 * time.Second
 	headersTTL     = time.Minute // a new revision isn't enough, because the node that answered may have lagged
 )
-
-// explainer is implemented by [client.Client].
-type explainer interface {
-	Explain(ctx context.Context, policy, key string, cost int64, opts ...client.TakeOption) (api.Explanation, error)
-}
 
 // headerCache remembers which headers each policy asks for. A decision doesn't say so, and an access token
 // with the role take can't read a policy. But it can ask for an explanation.
@@ -40,7 +36,7 @@ type policyHeaders struct {
 // answer, the last answer stays valid.
 func (c *headerCache) styleOf(ctx context.Context, t Taker, policy string, d *client.Decision,
 	budget int) limitheader.Style {
-	e, ok := t.(explainer)
+	e, ok := t.(middleware.Explainer)
 	if !ok {
 		return limitheader.NoXHeaders
 	}
@@ -65,7 +61,7 @@ func (c *headerCache) styleOf(ctx context.Context, t Taker, policy string, d *cl
 }
 
 // refresh asks the cluster if the last answer is out of date, unless another request is already asking.
-func (p *policyHeaders) refresh(ctx context.Context, e explainer, policy string, d *client.Decision) {
+func (p *policyHeaders) refresh(ctx context.Context, e middleware.Explainer, policy string, d *client.Decision) {
 	p.mu.Lock()
 	due := d.PolicyRevision > p.revision || time.Now().After(p.expires)
 	if due {

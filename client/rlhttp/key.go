@@ -1,30 +1,59 @@
 package rlhttp
 
 import (
+	"errors"
 	"net"
 	"net/http"
 	"net/netip"
 	"strings"
 
+	"github.com/rlstore/rlstore/client/internal/middleware"
 	"github.com/rlstore/rlstore/internal/util/clientip"
 	"github.com/rlstore/rlstore/internal/util/keyhash"
 )
 
 // ByHeader uses a header's value as the key, for example a customer id that your gateway has set. A
-// request has no key unless it has the header exactly once. Operators can see keys, so pass secrets
-// such as API keys through [Hashed]. For a header with an IP address, use [ByIPHeader].
+// request has no key unless it has the header exactly once.
+//
+// Operators can see keys, so pass a header with credentials, such as Authorization or X-Api-Key, through [Hashed].
+// Otherwise, requests that have it fail with status 500. For a header with an IP address, use [ByIP] or [ByIPHeader].
+// ByHeader panics for X-Forwarded-For, which callers can forge.
 func ByHeader(name string) KeyFunc {
-	return func(r *http.Request) string {
-		v := r.Header.Values(name)
-		if len(v) != 1 {
-			return ""
-		}
-		return strings.TrimSpace(v[0])
+	if clientip.IsHopList(name) {
+		panic("rlhttp: callers can forge " + name + ", so it can't be a key; " + useByIP)
 	}
+	if keyhash.IsSecretHeader(name) {
+		return header(name).secret
+	}
+	return header(name).value
 }
 
+const useByIP = `pass your proxies' network, as in rlhttp.WithKey(rlhttp.ByIP(netip.MustParsePrefix("10.0.0.0/8")))`
+
+var (
+	errUntrustedProxy = errors.New("the request has X-Forwarded-For from a proxy that isn't trusted, so all of that " +
+		"proxy's users would share one bucket; " + useByIP)
+	errRawSecret = errors.New("the key would be a secret, which the cluster would store and show to operators; " +
+		"write rlhttp.Hashed(rlhttp.ByHeader(name))")
+)
+
+type header string
+
+func (name header) value(r *http.Request) string {
+	v := r.Header.Values(string(name))
+	if len(v) != 1 {
+		return ""
+	}
+	return strings.TrimSpace(v[0])
+}
+
+// secret is a method of its own so that [returnsSecret] can recognize it.
+func (name header) secret(r *http.Request) string { return name.value(r) }
+
+func returnsSecret(f KeyFunc) bool { return middleware.IsSameMethod(f, header("").secret) }
+
 // Hashed keeps secret keys out of the cluster. It replaces each key with the first 32 hex digits of
-// its SHA-256 hash.
+// its SHA-256 hash. All spellings of a Bearer or Basic scheme give the same hash.
 func Hashed(f KeyFunc) KeyFunc {
 	return func(r *http.Request) string { return keyhash.Of(f(r)) }
 }

@@ -20,7 +20,6 @@ package rlhttp
 import (
 	"context"
 	"net/http"
-	"sync/atomic"
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/internal/middleware"
@@ -28,7 +27,8 @@ import (
 
 // Taker is the part of [client.Client] that the middleware requires. If you wrap a client, also implement
 // [client.Client.Explain], [client.Client.Refund] and [client.Client.Acquire]. The middleware uses Explain to check
-// whether a policy enables the X-RateLimit headers, Refund for refunds, and Acquire for [WithPermit].
+// whether a policy enables the X-RateLimit headers or would bill an anonymous address, Refund for refunds, and Acquire
+// for [WithPermit].
 //
 // If Refund returns or wraps the client's error for an outage, it is retried in the background, without the request's
 // context or its values. A panic in a retry is logged and ends the retries.
@@ -56,25 +56,32 @@ type config struct {
 
 	refundOnSuccess bool
 
-	headers       headerCache
-	outage        middleware.Outage
-	warnedOfProxy atomic.Bool
+	hasDefaultKey bool
+
+	headers   headerCache
+	outage    middleware.Outage
+	fallbacks middleware.Fallbacks
 }
 
 // Option configures the middleware.
 type Option func(*config)
 
-// WithKey sets the key to charge for a request. The default is [ByIP] without trusted proxies. Requests
-// without a key get status 400, unless you use [WithAnonymous].
+// WithKey sets the key to charge for a request. Requests without a key get status 400, unless you use [WithAnonymous].
+//
+// The default is the peer's address. All users of a proxy would share that key, so a request fails with status 500 if a
+// private or loopback peer sends X-Forwarded-For. Pass [ByIP] with your proxies' networks, or with none to ignore the
+// header.
 func WithKey(f KeyFunc) Option { return func(c *config) { c.key = f } }
 
 // WithAnonymous sets the key for requests that have none from [WithKey], for example their address. Their
 // takes are anonymous, so the policy can have separate limits for them. The function for WithKey must return
 // "" if an API key is not valid. Otherwise, callers could invent keys to avoid these limits.
+//
+// A policy with keep and without an anonymous section would bill the address, so such requests get status 400.
 func WithAnonymous(f KeyFunc) Option { return func(c *config) { c.anonymous = f } }
 
-// WithCost sets how many tokens a request costs. The default is 1. Requests that cost 0 or less
-// pass without a take.
+// WithCost sets how many tokens a request costs. The default is 1. Requests that cost 0 pass without a take. A
+// negative cost, such as the ContentLength of a chunked upload, gets status 400.
 func WithCost(f func(*http.Request) int64) Option { return func(c *config) { c.cost = f } }
 
 // WithPolicy chooses a policy for each request. It replaces the policy given to [New].
@@ -145,7 +152,6 @@ func New(t Taker, policy string, opts ...Option) func(http.Handler) http.Handler
 	var log middleware.ErrorLog
 	c := config{
 		taker:     t,
-		key:       ByIP(),
 		anonymous: func(*http.Request) string { return "" },
 		cost:      func(*http.Request) int64 { return 1 },
 		skip:      func(*http.Request) bool { return false },
@@ -153,6 +159,9 @@ func New(t Taker, policy string, opts ...Option) func(http.Handler) http.Handler
 	}
 	for _, o := range opts {
 		o(&c)
+	}
+	if c.hasDefaultKey = c.key == nil; c.hasDefaultKey {
+		c.key = ByIP()
 	}
 	if c.policy == nil {
 		if policy == "" {

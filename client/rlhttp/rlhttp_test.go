@@ -107,14 +107,14 @@ func TestNestedMiddlewareReportsBothPolicies(t *testing.T) {
 }
 
 func TestByHeaderNeedsExactlyOneValidValue(t *testing.T) {
-	h := rlhttp.New(rltest.New(t, policies).Client(), "two", rlhttp.WithKey(rlhttp.ByHeader("X-Api-Key")))(hello)
-	wantStatus(t, get(h, "X-Api-Key", "a"), 200)
-	wantStatus(t, get(h, "X-Api-Key", "b"), 200)
-	wantStatus(t, get(h, "X-Api-Key", " a "), 429)
+	h := rlhttp.New(rltest.New(t, policies).Client(), "two", rlhttp.WithKey(rlhttp.ByHeader("X-Customer")))(hello)
+	wantStatus(t, get(h, "X-Customer", "a"), 200)
+	wantStatus(t, get(h, "X-Customer", "b"), 200)
+	wantStatus(t, get(h, "X-Customer", " a "), 429)
 	wantStatus(t, get(h), 400)
-	wantStatus(t, get(h, "X-Api-Key", "c", "X-Api-Key", "d"), 400)
-	wantStatus(t, get(h, "X-Api-Key", strings.Repeat("k", 513)), 400)
-	wantStatus(t, get(h, "X-Api-Key", "\xff"), 400)
+	wantStatus(t, get(h, "X-Customer", "c", "X-Customer", "d"), 400)
+	wantStatus(t, get(h, "X-Customer", strings.Repeat("k", 513)), 400)
+	wantStatus(t, get(h, "X-Customer", "\xff"), 400)
 }
 
 func TestByIPBelievesOnlyTrustedProxies(t *testing.T) {

@@ -24,7 +24,7 @@ func (c *config) decide(w http.ResponseWriter, r *http.Request) (_ *middleware.C
 		}
 	}()
 	take, err := c.takeFor(r)
-	if err == nil && take.Cost <= 0 {
+	if err == nil && take.Cost == 0 {
 		return nil, true
 	}
 	var charge *middleware.Charge
@@ -62,20 +62,27 @@ func (c *config) takeFor(r *http.Request) (take middleware.Request, _ error) {
 	if c.skip(r) {
 		return take, nil
 	}
-	if take.Cost = c.cost(r); take.Cost <= 0 {
+	if take.Cost = c.cost(r); take.Cost == 0 {
 		return take, nil
 	}
-	if take.Key = c.key(r); take.Key == "" {
-		take.Key, take.Options = c.anonymous(r), []client.TakeOption{client.Anonymous()}
+	keyFunc := c.key
+	if take.Key = keyFunc(r); take.Key == "" {
+		keyFunc = c.anonymous
+		take.Key = keyFunc(r)
+		take.Options = []client.TakeOption{client.Anonymous()}
+		take.Fallbacks = &c.fallbacks
 	}
 	if take.Key == "" {
 		return take, errNoKey
+	}
+	if err := c.checkKey(r, keyFunc); err != nil {
+		c.onError(r, err)
+		return take, err
 	}
 	if c.options != nil {
 		take.Options = append(take.Options, c.options(r)...)
 	}
 	take.Taker, take.Policy, take.Outage = c.taker, c.policy(r), &c.outage
-	c.warnIfKeyedByProxy(r, take.Policy, take.Key)
 	take.WantsPermit = c.permit
 	take.Refundable = c.mayRefund()
 	take.FailsOpen = c.failOpen
@@ -86,6 +93,17 @@ func (c *config) takeFor(r *http.Request) (take middleware.Request, _ error) {
 		c.onError(r, err)
 	}
 	return take, nil
+}
+
+// checkKey returns an error if the key that f has found for r must not be used.
+func (c *config) checkKey(r *http.Request, f KeyFunc) error {
+	switch {
+	case returnsSecret(f):
+		return errRawSecret
+	case c.hasDefaultKey && middleware.IsInternalProxy(r.RemoteAddr, r.Header["X-Forwarded-For"]):
+		return errUntrustedProxy
+	}
+	return nil
 }
 
 func (c *config) mayRefund() bool { return c.refundIf != nil || c.refundOnSuccess }

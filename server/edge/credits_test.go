@@ -23,6 +23,18 @@ func TestAnEdgeSpendsAndListsCreditsButAddsNone(t *testing.T) {
 	h.want(t, "GET /v1/credits?policy=p&key=", 400, "key must not be empty")
 }
 
+func TestAnEdgeExplainsOnlyFallbacks(t *testing.T) {
+	t.Parallel()
+	h := startHome(t)
+	h.mustPut(t, "billed", "limits: [{rate: 5, per: month, keep: 1}]")
+	h.mustPut(t, "free", "limits: [{rate: 5, per: month}]")
+	h.want(t, `PUT /v1/policies/free/overrides {"key":"k","action":"deny"}`, 201)
+	e := startEdge(t, h.url, edge.Config{})
+	e.want(t, `POST /v1/explain {"policy":"billed","key":"k","anonymous":true,"fallback":true}`, 400, "key-required")
+	e.want(t, `POST /v1/explain {"policy":"free","key":"k","anonymous":true,"fallback":true}`, 200, `"override":null`)
+	e.want(t, `POST /v1/explain {"policy":"free","key":"k"}`, 404, "use the cluster")
+}
+
 func TestACommitAtAnEdgeHasAReceiptForAllBudgets(t *testing.T) {
 	t.Parallel()
 	h := startHome(t)

@@ -71,3 +71,21 @@ func (d *entryPoint) ReadyInOutage() []api.ReadinessCheck {
 }
 
 func (*entryPoint) ExplainNoLeader() string { return "" }
+
+// Explain serves only middleware, which checks its fallback key. Callers have no other business with overrides and bans.
+func (d *entryPoint) Explain(w http.ResponseWriter, r *httpapi.Request) error {
+	var take api.ExplainRequest
+	if err := r.ReadJSON(&take, false); err != nil {
+		return err
+	}
+	if !take.Fallback {
+		return api.NewProblem(api.NotFound, "takes can't be explained"+routeAdvice)
+	}
+	explanation, err := d.home.Explain(r.Context(), take)
+	if err != nil {
+		return err
+	}
+	explanation.Override, explanation.Ban, explanation.LimitsFrom = nil, nil, nil
+	explanation.Bans, explanation.Wider = nil, nil
+	return httpapi.RespondOK(w, explanation)
+}

@@ -48,6 +48,8 @@ type Request struct {
 	// OnError gets the client's errors, unless the sender has disconnected.
 	OnError func(error)
 	Outage  *Outage // the same for all requests of a middleware
+
+	Fallbacks *Fallbacks // set only if Key stands in for a missing one
 }
 
 // Decide asks the cluster about a request, whose context is ctx. The charge may be a denial. If r.Options contain
@@ -61,6 +63,12 @@ func (r *Request) Decide(ctx context.Context) (*Charge, error) {
 	passes := false
 	defer func() { in.Decide(passes) }() // also after a panic in one of the application's functions
 	err := c.ask(in)
+	if err == nil && r.Fallbacks != nil {
+		if err = r.Fallbacks.check(ctx, c); err != nil {
+			c.Release(ctx)
+			c.Abort(ctx)
+		}
+	}
 	if err == nil && c.Decision.Allowed && c.Decision.Wait > 0 && r.item().MaxWaitMS > 0 {
 		_ = backoff.Sleep(ctx, inbound.EnforcedWait(&c.Decision)) // if ctx ends first, the turn is given back below
 	}
@@ -133,6 +141,9 @@ func (r *Request) item() (item batcher.Item) {
 // IsSendersFault reports whether a request has failed because of a key or the cost, which its sender may have chosen.
 // Whatever else is invalid is a mistake of the programmer.
 func (r *Request) IsSendersFault(err error) bool {
+	if isKeyRequired(err) {
+		return true
+	}
 	if !errors.Is(err, client.ErrInvalidRequest) {
 		return errors.Is(err, client.ErrCostExceedsBurst)
 	}

@@ -37,6 +37,8 @@ type Remote interface {
 	Credits(ctx context.Context, policy, key string) (api.CreditList, error)
 	// PeekHeld sends a peek as JSON, so that it reports what reservations hold, which a batch can't.
 	PeekHeld(ctx context.Context, body any, afterMS int64) (api.PeekResponse, error)
+	// Explain forwards a request to a node.
+	Explain(ctx context.Context, take api.ExplainRequest) (api.Explanation, error)
 	// TakeOnNode sends a take as JSON, so that a node applies on_unavailable. It is for programs that exit after one
 	// take, such as 'rlstore take', whose local bucket would start full on every run. It returns the client's errors.
 	TakeOnNode(ctx context.Context, take api.TakeRequest) (api.Decision, error)

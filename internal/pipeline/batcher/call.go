@@ -20,6 +20,7 @@ type Item struct {
 	// Refundable is for the caller's use, too. It marks a take that is undone if nobody waits for its answer.
 	Refundable bool
 	EraseUsage bool // for the caller's use: a reset without it or KeepUsage is followed by an unblock
+	IsFallback bool // for the caller's use; see [api.ExplainRequest.Fallback]
 
 	Failure  *Failure         // set if the call has ended without a response for the item
 	LostOp   membucket.LostOp // for a soft take with [Failure.MaybeApplied]; see settle.go

@@ -2,6 +2,7 @@ package hazards
 
 import (
 	"cmp"
+	"net/http"
 	"regexp"
 	"slices"
 	"strings"
@@ -33,6 +34,22 @@ func hasPrefix(prefix string) func(string) bool {
 
 func hasSource(check *api.Check, prefix string) bool {
 	return slices.ContainsFunc(headerSources(check), hasPrefix(prefix))
+}
+
+// ofSources finds the headers that must not be a key as they are.
+func ofSources(p *api.Policy) (list []Hazard) {
+	for _, source := range headerSources(cmp.Or(p.Check, &policy.DefaultCheck)) {
+		_, header, _ := strings.Cut(source, ":")
+		switch {
+		case clientip.IsHopList(header):
+			list = append(list, hazard("visitors could bypass policy %s by forging %s; use address in check.key",
+				p.Name, http.CanonicalHeaderKey(header)))
+		case strings.HasPrefix(source, api.KeyHeader) && keyhash.IsSecretHeader(header):
+			list = append(list, hazard("policy %s would store the secrets in %s, and show them in usage, denials and "+
+				"the dashboard; use secret:%[2]s in check.key", p.Name, http.CanonicalHeaderKey(header)))
+		}
+	}
+	return list
 }
 
 // displaced returns the header and secret sources of old that next removes, or puts behind another one.

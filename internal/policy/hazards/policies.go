@@ -48,6 +48,7 @@ func ofSettings(p *api.Policy) (list []Hazard) {
 		list = append(list, hazard("policy %s would limit no network, because a check uses only the first source that "+
 			"a request has, and address comes before network; to limit both, use two policies", p.Name))
 	}
+	list = append(list, ofSources(p)...)
 	for _, key := range p.HotKeys {
 		if _, isPattern := api.CutPattern(key); isPattern {
 			h := hazard("hot_keys of policy %s has the pattern %q, which would match nothing; list each key",

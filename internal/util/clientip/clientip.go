@@ -76,3 +76,8 @@ func IsLoopback(host string) bool {
 	ip, err := netip.ParseAddr(host)
 	return host == "localhost" || err == nil && ip.Unmap().IsLoopback()
 }
+
+// IsHopList reports whether proxies append to this header, so that its first entries are the caller's own text.
+func IsHopList(header string) bool {
+	return strings.EqualFold(header, "X-Forwarded-For") || strings.EqualFold(header, "Forwarded")
+}

@@ -5,13 +5,33 @@ package keyhash
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"slices"
+	"strings"
 )
 
-// Of returns the first 32 hex digits of a key's SHA-256, or "" for an empty key.
+// Of returns the first 32 hex digits of the SHA-256 of a key's [UsualSpelling], or "" for an empty key.
 func Of(key string) string {
 	if key == "" {
 		return ""
 	}
-	sum := sha256.Sum256([]byte(key))
+	sum := sha256.Sum256([]byte(UsualSpelling(key)))
 	return hex.EncodeToString(sum[:16])
+}
+
+// UsualSpelling rewrites credentials such as "bearer  k" as "Bearer k". Servers accept both, so a caller could
+// otherwise get a bucket for each spelling. Other schemes have no single usual spelling, and stay as they are.
+func UsualSpelling(key string) string {
+	end := strings.IndexAny(key, " \t")
+	for _, scheme := range [...]string{"Bearer", "Basic"} {
+		if end == len(scheme) && strings.EqualFold(key[:end], scheme) {
+			return scheme + " " + strings.TrimLeft(key[end:], " \t")
+		}
+	}
+	return key
+}
+
+// IsSecretHeader reports whether a header's name says that it holds credentials, as Authorization and X-Api-Key do.
+func IsSecretHeader(name string) bool {
+	endsWith := func(suffix string) bool { return strings.HasSuffix(strings.ToLower(name), suffix) }
+	return slices.ContainsFunc([]string{"authorization", "api-key", "apikey", "auth-token", "access-token"}, endsWith)
 }

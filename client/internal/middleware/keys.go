@@ -1,0 +1,82 @@
+package middleware
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"reflect"
+	"strings"
+	"sync"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/client/internal/option"
+	"github.com/rlstore/rlstore/internal/pipeline/batcher"
+	"github.com/rlstore/rlstore/internal/util/clientip"
+)
+
+// These checks find keys that would charge the wrong caller, or expose a secret. Each fails only its own request.
+
+// istioSidecar is the sidecar's IPv6 source address. Unlike 127.0.0.6, it isn't a loopback address.
+var istioSidecar = netip.MustParseAddr("::6")
+
+// IsInternalProxy reports whether peer is a private or loopback address that has forwarded a request for another one.
+func IsInternalProxy(peer string, forwardedFor []string) bool {
+	hops := strings.Join(forwardedFor, ",")
+	if hops == "" {
+		return false
+	}
+	address := clientip.Parse(peer)
+	for hop := range strings.SplitSeq(hops, ",") {
+		if clientip.Parse(strings.TrimSpace(hop)) == address { // a real-IP middleware has replaced the peer
+			return false
+		}
+	}
+	return address.IsPrivate() || address.IsLoopback() || address == istioSidecar
+}
+
+// IsSameMethod reports whether two functions are values of the same method, whatever their receivers. It tells our key
+// functions from an application's own, which may call ours and do anything with the result.
+func IsSameMethod(a, b any) bool { return reflect.ValueOf(a).Pointer() == reflect.ValueOf(b).Pointer() }
+
+// Explainer is a [Taker] that can explain takes.
+type Explainer interface {
+	Explain(ctx context.Context, policy, key string, cost int64, opts ...client.TakeOption) (api.Explanation, error)
+}
+
+// Fallbacks stops a policy from billing an address in place of a customer whose key is missing, for example because
+// the middleware runs before authentication. Only a node has the policy, so it decides.
+type Fallbacks struct {
+	harmless sync.Map // policy name to the revision that has no bill for addresses
+}
+
+// check returns an error if an anonymous charge must be undone. If the node can't tell, the charge stays.
+func (f *Fallbacks) check(ctx context.Context, c *Charge) error {
+	r, own := &c.request, &c.Decision.State
+	if len(own.Budgets) > 0 {
+		own = &own.Budgets[0]
+	}
+	mayBeBilled := c.Decision.Receipt != "" || c.permit != nil
+	isAddress := func() bool { return clientip.Parse(strings.TrimSuffix(r.Key, "/64")).IsValid() }
+	explainer, canExplain := r.Taker.(Explainer)
+	if !mayBeBilled || !canExplain || !isAddress() {
+		return nil
+	}
+	if revision, _ := f.harmless.Load(r.Policy); revision == own.PolicyRevision {
+		return nil
+	}
+	asFallback := option.Func(func(item *batcher.Item) { item.IsFallback = true })
+	explanation, err := explainer.Explain(ctx, r.Policy, r.Key, 1, client.Anonymous(), asFallback)
+	if isKeyRequired(err) {
+		return err
+	}
+	if err == nil {
+		f.harmless.Store(r.Policy, explanation.PolicyRevision)
+	}
+	return nil
+}
+
+func isKeyRequired(err error) bool {
+	problem, ok := errors.AsType[*api.Problem](err)
+	return ok && problem.Code == api.KeyRequired
+}
