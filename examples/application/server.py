@@ -13,9 +13,7 @@ from rlstore.asgi import RateLimitMiddleware
 from rlstore.fastapi import install, rate_limit
 
 client = rlstore.AsyncClient(
-    os.environ.get("RLSTORE_ENDPOINTS", "http://127.0.0.1:8101"),
-    token=os.environ.get("RLSTORE_TOKEN"),
-    on_unavailable="policy",
+    os.environ.get("RLSTORE_ENDPOINTS", "http://127.0.0.1:8101"), token=os.environ.get("RLSTORE_TOKEN")
 )
 
 

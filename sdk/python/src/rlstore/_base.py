@@ -29,7 +29,7 @@ class BaseClient(ABC, Generic[C]):
         token: str | None = None,
         ca: str | os.PathLike[str] | ssl.SSLContext | None = None,
         timeout: float = 5.0,
-        on_unavailable: Literal["closed", "open", "policy"] = "closed",
+        on_unavailable: Literal["closed", "open", "policy"] = "policy",
         plain_token: bool = False,
     ) -> None:
         """Create a client. It connects on its first call.
@@ -39,11 +39,11 @@ class BaseClient(ABC, Generic[C]):
             token: An access token with the `take` role.
             ca: The path of the cluster's CA certificate, or a TLS context. By default, the system's CAs are trusted.
             timeout: The time limit for a call in seconds, including its retries.
-            on_unavailable: Whether takes, reservations and permits raise an error ("closed") or are allowed ("open")
-                when the cluster is unavailable. A call with `also` is allowed only if all of its policies are open,
-                which only a node or an edge can determine. With "policy", a take that no node responds to is allowed if
-                each of its budgets was last seen as off, exempt or `on_unavailable: open`, unless its key was last seen
-                as banned.
+            on_unavailable: What happens when the cluster is unavailable. With "policy", a take that no node responds to
+                is allowed if each of its budgets was last seen as off, exempt or `on_unavailable: open`, unless its key
+                was last seen as banned. With "closed", takes, reservations and permits raise an error. With "open",
+                they are allowed, although a call with `also` needs a node or an edge to confirm that its policies are
+                all open.
             plain_token: Allow sending the token to other machines without TLS.
         """
         nodes = [Node.parse(url) for url in (endpoints.split(",") if isinstance(endpoints, str) else endpoints)]
