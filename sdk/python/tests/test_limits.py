@@ -42,6 +42,26 @@ def test_flask_limiter_follows_the_policy(endpoints, policy):
     assert [user.get("/login").status_code for _ in range(2)] == [200, 429]
 
 
+@pytest.mark.parametrize(
+    ("policies", "swallow_errors", "want"),
+    [([], False, [500, 500, 429]), ([], True, [200, 200, 429]), (["2/1 minute"], False, [200, 200, 429])],
+)
+def test_two_limits_share_a_policy_only_on_request(endpoints, policy, caplog, policies, swallow_errors, want):
+    app, p = flask.Flask(__name__), policy(2)
+    options = {"storage_options": {"policies": dict.fromkeys(policies, p)}, "swallow_errors": swallow_errors}
+    limiter = Limiter(lambda: "ann", app=app, default_limits=["100/minute"], storage_uri=uri(endpoints, p), **options)
+    app.get("/", endpoint="home")(lambda: "hello")
+
+    @app.get("/login")
+    @limiter.limit("2/minute")
+    def login():
+        return "hello"
+
+    statuses = [app.test_client().get(path).status_code for path in ["/", "/login", "/login", "/login", "/"]]
+    assert statuses == [200, *want, 200]
+    assert ('{"policies": {"100/1 minute": "POLICY", "2/1 minute": "POLICY"}}' in caplog.text) == (not policies)
+
+
 @pytest.mark.parametrize("prefix", ["", "shop"])
 def test_networks_apply_to_flask_limiters_keys(client, endpoints, policy, prefix):
     app, p = flask.Flask(__name__), policy(5)
