@@ -101,9 +101,17 @@ def test_a_response_goes_out_before_a_background_task_that_may_block_the_loop(en
 
 
 @pytest.mark.parametrize(("server", "status"), [(("127.0.0.1", 80), 499), (("site.sock", None), 200)])
-def test_a_hang_up_that_erases_the_address_evades_no_limit(endpoints, policy, server, status):
-    sent = invoke_limited(endpoints, Response(), {"policy": policy(5)}, DISCONNECT, server=server, client=None)
+@pytest.mark.parametrize("key", [None, lambda scope: rlstore.client_address(scope["client"], "192.0.2.66")])
+def test_a_hang_up_that_erases_the_address_evades_no_limit(endpoints, policy, server, status, key):
+    limit = {"policy": policy(5), "key": key}
+    sent = invoke_limited(endpoints, Response(), limit, DISCONNECT, server=server, client=None)
     assert sent[0]["status"] == status
+
+
+def test_a_tcp_peer_without_an_address_is_not_a_trusted_proxy(endpoints, client, policy):
+    p, forged = policy(5), [(b"x-forwarded-for", b"192.0.2.66")]
+    invoke_limited(endpoints, Response(), {"policy": p}, REQUEST, server=("127.0.0.1", 80), headers=forged)
+    assert client.peek(p, "unknown", anonymous=True).remaining == 4
 
 
 def test_a_websocket_works_and_holds_its_permit(endpoints, client, policy):

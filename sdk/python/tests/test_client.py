@@ -1,5 +1,6 @@
 import asyncio
 import contextlib
+import hashlib
 import os
 import pickle
 import signal
@@ -293,6 +294,41 @@ def test_address_key(address, key):
 )
 def test_client_address(peer, forwarded_for, key):
     assert rlstore.client_address(peer, forwarded_for, trusted=["10.0.0.0/8"]) == key
+
+
+@pytest.mark.parametrize(
+    ("secret", "normalized"),
+    [
+        ("Bearer k", "Bearer k"),
+        ("bEARER \t k", "Bearer k"),
+        ("BASIC\tK  k ", "Basic K  k "),
+        ("bearerk", "bearerk"),
+        ("digest  k", "digest  k"),
+        ("a bearer  k", "a bearer  k"),
+        ("ba\u017fic k", "ba\u017fic k"),
+    ],
+)
+def test_spellings_of_a_scheme_share_a_key(secret, normalized):
+    want = hashlib.sha256(normalized.encode()).hexdigest()[:32]
+    assert rlstore.hashed(secret) == rlstore.hashed(secret.encode()) == want
+
+
+def test_errors_in_a_batch_are_false_until_they_are_raised(client, endpoints, nowhere, policy):
+    takes = [rlstore.Take(policy(9), "k"), rlstore.Take("none", "k"), rlstore.Take("demo", "k" * 600)]
+
+    async def take_batch(urls, timeout):
+        async with rlstore.AsyncClient(urls, timeout=timeout) as async_client:
+            return await async_client.take_batch(takes)
+
+    for results in (client.take_batch(takes), asyncio.run(take_batch(endpoints, 30))):
+        assert [bool(result) for result in results] == [True, False, False]
+    assert not any(asyncio.run(take_batch(nowhere, 0.1)))
+
+    def fail():
+        raise results[1]
+
+    with ThreadPoolExecutor() as pool, pytest.raises(rlstore.NotAppliedError):
+        pool.submit(fail).result()
 
 
 def test_hashed():

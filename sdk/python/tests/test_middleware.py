@@ -76,11 +76,13 @@ def test_limits_by_address_and_key(serve, endpoints, client, policy):
         assert allowed.headers["RateLimit-Policy"].startswith('"default";q=2;')
         assert "Retry-After" not in allowed.headers
 
-        denied = user.get("/1", headers={"X-Forwarded-For": "192.0.2.1"})
+        denied = user.get("/1")
         assert denied.status_code == 429
         assert 86000 < int(denied.headers["Retry-After"]) <= 86400
         assert denied.headers["RateLimit"].startswith('"default";r=0;')
 
+        assert user.get("/1", headers={"X-Forwarded-For": "192.0.2.1"}).status_code == 500
+        assert user.get("/-1").status_code == 400
         assert user.get("/0").status_code == 200
         assert user.get("/3").status_code == 400
         assert user.get("/1", headers={"X-Api-Key": "secret"}).status_code == 200

@@ -169,41 +169,6 @@ def test_the_recipes_call_install_last(path):
 
 
 @pytest.mark.parametrize(
-    ("peer", "forwarded_for", "key", "warnings"),
-    [
-        ("10.0.0.1", "192.0.2.7", None, 1),
-        ("10.0.0.1", "192.0.2.7", "10.0.0.1", 1),
-        ("::1", "192.0.2.7", None, 1),
-        ("::6", "192.0.2.7", None, 1),
-        ("::6", "192.0.2.7", "::6", 1),
-        ("fd00::1", "192.0.2.7", None, 1),
-        ("10.0.0.1", "192.0.2.7", "ann", 0),
-        ("10.0.0.1", "192.0.2.7, 10.0.0.1", None, 0),
-        ("10.0.0.1", None, None, 0),
-        ("198.51.100.1", "192.0.2.7", None, 0),
-    ],
-)
-def test_keying_by_a_proxy_logs_one_warning(endpoints, client, policy, caplog, peer, forwarded_for, key, warnings):
-    p, headers = policy(9), {"X-Forwarded-For": forwarded_for} if forwarded_for else {}
-    app = flask.Flask(__name__)
-    app.wsgi_app = wsgi.RateLimitMiddleware(app.wsgi_app, client, p, key=lambda _: key)
-    for _ in range(2):
-        app.test_client().get("/", headers=headers, environ_base={"REMOTE_ADDR": peer})
-    assert caplog.text.count("client-ip.md") == warnings
-
-    async def visit():
-        async with rlstore.AsyncClient(endpoints, timeout=30) as limiter:
-            limited = asgi.RateLimitMiddleware(fastapi.Response(), limiter, p, key=lambda _: key)
-            async with httpx.AsyncClient(transport=httpx.ASGITransport(limited, client=(peer, 80))) as user:
-                for _ in range(2):
-                    await user.get("http://localhost/", headers=headers)
-
-    caplog.clear()
-    asyncio.run(visit())
-    assert caplog.text.count("client-ip.md") == warnings
-
-
-@pytest.mark.parametrize(
     ("peer", "value", "want"),
     [
         ("10.0.0.1", "192.0.2.7", "192.0.2.7"),

@@ -5,6 +5,9 @@ import time
 import httpx
 import pytest
 from conftest import eventually
+from starlette.requests import ClientDisconnect
+from starlette.websockets import WebSocketDisconnect
+from uvicorn.protocols.utils import ClientDisconnected
 
 import rlstore
 from rlstore._transport.http import Exchange
@@ -49,15 +52,19 @@ def test_a_stream_that_is_cut_off_stays_charged(client, endpoints, policy):
         async with rlstore.AsyncClient(endpoints) as async_client:
             async with contextlib.aclosing(async_stream(async_client)) as parts:
                 await anext(parts)
-            tasks = canceled(async_client, "canceled", on_failure="commit"), canceled(async_client, "default")
+            tasks = canceled(async_client, "canceled"), canceled(async_client, "own work", on_failure="cancel")
             await asyncio.gather(*tasks, return_exceptions=True)
 
     with contextlib.closing(stream()) as parts:
         next(parts)
-    with pytest.raises(BrokenPipeError), client.reserve(p, "raised", cost=10, on_failure="commit"):
-        raise BrokenPipeError
+    with pytest.raises(KeyError), client.reserve(p, "raised", cost=10, on_failure="commit"):
+        raise KeyError
+    for error in (BrokenPipeError, ClientDisconnect, ClientDisconnected, WebSocketDisconnect):
+        with pytest.raises(error), client.reserve(p, error.__name__, cost=10):
+            raise error
+        assert client.peek(p, error.__name__).remaining == 90
     asyncio.run(main())
-    keys = ["closed", "async closed", "raised", "canceled", "default"]
+    keys = ["closed", "async closed", "raised", "canceled", "own work"]
     assert [client.peek(p, key).remaining for key in keys] == [90, 90, 90, 90, 100]
     with pytest.raises(rlstore.NotAppliedError, match="on_failure"), client.reserve(p, "k", on_failure="keep"):
         pass

@@ -57,6 +57,13 @@ def test_django_admits_exactly_the_limit(client, endpoints, policy, tmp_path, co
     assert log.read_text().count("is not an IP address") == (sender == "unknown")
 
 
+@pytest.mark.parametrize("command", [GUNICORN, UWSGI], ids=["gunicorn", "uwsgi"])
+def test_users_behind_a_unix_socket_have_a_bucket_each(endpoints, policy, tmp_path, command):
+    with run_server(command, tmp_path, environment(endpoints, policy(1))) as user:
+        responses = [user.get("http://site/", headers={"X-Forwarded-For": f"192.0.2.{n}"}) for n in (1, 2, 1)]
+    assert [response.status_code for response in responses] == [200, 200, 429]
+
+
 @pytest.mark.parametrize("workers", ["sync", "gevent"])
 def test_only_the_first_request_of_a_worker_waits_in_an_outage(nowhere, tmp_path, workers):
     command = [*GUNICORN[:-1], "--preload", f"--worker-class={workers}", "outage:application"]

@@ -12,6 +12,7 @@ class RlstoreError(Exception):
     """The base class of all errors from client calls. `code` gives the cause, and `outcome` whether it was applied."""
 
     outcome: ClassVar[Literal["not_applied", "unknown"]]
+    _is_result = False  # take_batch has returned it
 
     def __init__(self, code: str, detail: str) -> None:
         super().__init__(code, detail)
@@ -20,6 +21,10 @@ class RlstoreError(Exception):
 
     def __str__(self) -> str:
         return f"{self.code}: {self.detail}"
+
+    def __bool__(self) -> bool:
+        """An error in a batch is false, like a denial. Once raised, it is true, or a Future would swallow it."""
+        return not self._is_result or self.__traceback__ is not None
 
     @property
     def unavailable(self) -> bool:

@@ -27,6 +27,8 @@ RESERVATIONS, PERMITS = "/v1/reservations", "/v1/permits"
 GONE = ("not-found", "already-settled")  # the cluster no longer holds the reservation or permit
 TOP_UP = 60.0  # the wait that the cluster names if it takes a top-up, which may come at any time
 HELD_EVERY = 1.0  # seconds after which a reservation that depends on others asks again what they hold
+# How asyncio, sockets, Starlette and uvicorn report that a caller has left. Names avoid importing the frameworks.
+HANG_UPS = ("CancelledError", "BrokenPipeError", "ClientDisconnect", "ClientDisconnected", "WebSocketDisconnect")
 
 log = logging.getLogger("rlstore")
 
@@ -50,7 +52,7 @@ class _Scope(Generic[H]):
         take: Take,
         ttl: float,
         on_expiry: str = "commit",
-        on_failure: str = "cancel",
+        on_failure: str | None = None,
         max_wait: float | None = None,
         headers: bool = False,
     ) -> None:
@@ -96,7 +98,8 @@ class _Scope(Generic[H]):
         self._entered = True
 
     def _request(self, is_poll: bool = False) -> Call[_wire.Turn]:
-        _wire.check_ending("on_failure", self._on_failure)
+        if self._on_failure is not None:
+            _wire.check_ending("on_failure", self._on_failure)
         terms = _wire.ttl(self._ttl) | _wire.on_expiry(self._on_expiry)
         self._begun_at = time.monotonic()
         self._expires = self._begun_at + self._ttl
@@ -247,6 +250,8 @@ class _Scope(Generic[H]):
         """Return whether a block that ends like this gets its estimate back."""
         if raised is None or issubclass(raised, GeneratorExit):  # a closed generator has delivered some of its work
             return False
+        if self._on_failure is None:
+            return not any(kind.__name__ in HANG_UPS for kind in raised.__mro__)
         return self._on_failure == "cancel"
 
     def _stop_renewing(self) -> None:

@@ -98,6 +98,8 @@ class Decision(State):
     A take has a receipt if it involves `keep`, credits or `max_wait`, or if it failed open.
     """
     _tightest: Mapping[str, Any] | None = field(default=None, kw_only=True, repr=False, compare=False)
+    # The cluster's answer for the take's own budget, which the other fields don't always describe.
+    _own: Mapping[str, Any] | None = field(default=None, kw_only=True, repr=False, compare=False)
 
     def __bool__(self) -> bool:
         return self.allowed

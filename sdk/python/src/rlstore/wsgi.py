@@ -61,21 +61,23 @@ class RateLimitMiddleware(Middleware[App, Client, Environ]):
     def _admit(self, environ: Environ, request: Any) -> App | None:
         """Return what answers instead of the application, if anything. `request` goes to the callbacks."""
         chain: _Chain = environ[CHAIN]
-        address = environ.get("REMOTE_ADDR")
+        peer = environ.get("REMOTE_ADDR") or ""
         try:
             cost = _plain(self._cost(request)) if self._cost else 1
             if cost == 0:
                 return None
             values = {name: _plain(function(request)) for name, function in self._functions.items()}
-            charge = self._charge_for(address, cost, values)
-            self._warn_if_keyed_by_proxy(charge.take, address, environ.get("HTTP_X_FORWARDED_FOR"))
+            charge = self._charge_for(peer, environ.get("HTTP_X_FORWARDED_FOR", ""), cost, values)
             try:
                 decision, permit = self._decide(charge)
             except RlstoreError as error:
                 self._refund_later(error)
                 raise (caller_left() if chain.is_abandoned() else self._rejection_for(error)) from error
-            chain.add(self._link(charge, decision, permit, request))
+            link = self._link(charge, decision, permit, request)
+            chain.add(link)
             if decision.allowed:
+                if self._may_bill_address(link):
+                    self._client._host.follow(self._check_fallback(link))
                 if chain.is_abandoned():
                     raise caller_left()
                 return None

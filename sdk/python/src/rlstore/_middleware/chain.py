@@ -1,5 +1,6 @@
 """Logic shared by the ASGI and WSGI middleware."""
 
+import inspect
 import json
 import logging
 import math
@@ -12,14 +13,14 @@ from uuid import UUID
 
 from .. import _wire
 from .._calls import Host
-from .._charge import Charge
+from .._charge import UNCOUNTED, Charge
 from .._client import AsyncClient, Client
 from .._core import Call, Flow
 from .._errors import NotAppliedError, RlstoreError
 from .._scopes import AsyncPermit, Permit
 from .._types import Decision, Take
 from .headers import merged
-from .keys import address_key, is_keyed_by_proxy
+from .keys import client_address, is_untrusted_proxy
 
 A = TypeVar("A")  # the application
 C = TypeVar("C", Client, AsyncClient)
@@ -30,6 +31,11 @@ UNKNOWN_SENDER = "unknown"  # the key of all requests that have neither a key no
 PERMIT_TTL = 30.0  # seconds
 MAX_DELAY = 1.0  # seconds for which a response waits for refunds or releases; they then go on in the background
 BAD_INPUT = "The request has an invalid rate limit key or cost"
+UNTRUSTED_PROXY = (
+    "a request with X-Forwarded-For came from {}, so all users of that proxy would share one bucket; trust it with "
+    "uvicorn's --forwarded-allow-ips and its network, such as 10.0.0.0/8, or in WSGI with app.wsgi_app = "
+    "ProxyFix(app.wsgi_app, x_for=1) after adding the middleware, or pass a key function (see docs/client-ip.md)"
+)
 
 _NOT_IN_KEYS = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 
@@ -166,7 +172,8 @@ class Middleware(Generic[A, C, R]):
         Args:
             policy: The name of the policy, or a function that returns it for a request.
             key: Returns a request's key: text, bytes, an integer, a UUID or an ObjectId. A request without a key is
-                charged to the client's address as an anonymous take.
+                charged to the client's address as an anonymous take. It is rejected if the policy has `keep` but no
+                `anonymous` section, or if the address belongs to a proxy that the server doesn't trust.
             cost: Returns a request's cost; 0 exempts it. The default is 1.
             also: Returns additional budgets to check and charge, as (policy, key) pairs.
             priority: Returns whether a request may use the headroom that its limits reserve for priority traffic.
@@ -175,6 +182,8 @@ class Middleware(Generic[A, C, R]):
                 refunded.
             permit: Hold a permit from the policy's concurrency limit until the handler and the response have finished.
         """
+        if refund_if and _takes_request_first(refund_if):
+            raise TypeError("refund_if receives the status first; write refund_if=lambda status, request: ...")
         self._app, self._policy, self._cost = app, policy, cost
         self._client: C = client
         functions = {"also": also, "priority": priority, "key": key, "policy": policy if callable(policy) else None}
@@ -182,9 +191,9 @@ class Middleware(Generic[A, C, R]):
         self._on_denied, self._refund_if, self._permit = on_denied, refund_if, permit
         self._quiet_until: dict[int, float] = {}  # by status
         self._warned = False
-        self._warned_of_proxy = False
+        self._fallbacks: dict[str, tuple[int, str | None]] = {}  # by policy: its revision, and why it needs a key
 
-    def _charge_for(self, address: str | None, cost: Any, values: Mapping[str, Any]) -> Charge:
+    def _charge_for(self, peer: str, forwarded_for: str, cost: Any, values: Mapping[str, Any]) -> Charge:
         """`values` has the result of each of `_functions`. Only what a sender can cause gets status 400."""
         if _wire.is_number(cost) and not 0 <= cost <= _wire.MAX_COST:
             raise Rejection(400, BAD_INPUT)
@@ -194,34 +203,47 @@ class Middleware(Generic[A, C, R]):
             also = [_budget(each) for each in also]
         take = Take(policy, key, cost=cost, also=also, priority=values.get("priority", False))
         if not key:
-            take.key, take.anonymous = self._sender(address, policy), True
+            take.key, take.anonymous = self._sender(peer, forwarded_for, policy), True
         return Charge(take, needs_receipt=self._refund_if is None)
 
-    def _sender(self, address: str | None, policy: str) -> str:
-        key = address_key(address)
+    def _sender(self, peer: str, forwarded_for: str, policy: str) -> str:
+        if is_untrusted_proxy(peer, forwarded_for):
+            raise self._rejection_for(NotAppliedError("untrusted-proxy", UNTRUSTED_PROXY.format(peer)))
+        key = client_address(peer, forwarded_for)
         if not key and not self._warned:
             self._warned = True
             log.warning(
                 "a request has no key, and %.80r is not an IP address, so all such requests share the key %r of "
-                "policy %r; behind a proxy, let the server or a middleware set the client's address",
-                address,
+                "policy %r; behind a proxy, have the proxy set X-Forwarded-For",
+                peer,
                 UNKNOWN_SENDER,
                 policy,
             )
         return key or UNKNOWN_SENDER
 
-    def _warn_if_keyed_by_proxy(self, take: Take, peer: str | None, forwarded_for: str | None) -> None:
-        if self._warned_of_proxy or not peer or not forwarded_for:
-            return
-        if is_keyed_by_proxy(take.key, peer, forwarded_for):
-            self._warned_of_proxy = True
-            log.warning(
-                "requests with X-Forwarded-For are keyed by the proxy's address %s, so its users share one bucket of "
-                "policy %r; set uvicorn's --forwarded-allow-ips to your proxies' network, such as 10.0.0.0/8, or use "
-                "Werkzeug's ProxyFix or rlstore.client_address (see docs/client-ip.md)",
-                take.key,
-                take.policy,
-            )
+    def _may_bill_address(self, link: Link[C]) -> bool:
+        """Return whether the key function has found nothing, and the address may have been billed instead."""
+        is_fallback = "key" in self._functions and link.charge.take.anonymous
+        if not (is_fallback and link.can_go_back()):
+            return False
+        own = link.decision._own
+        if not own or own["source"] in UNCOUNTED or own["policy"].endswith(":anonymous"):
+            return False
+        return bool(link.decision.receipt or link.permit)
+
+    def _check_fallback(self, link: Link[C]) -> Flow:
+        """Reject the request if its policy bills customers and has no limits for anonymous requests."""
+        take, revision = link.charge.take, (link.decision._own or {}).get("policy_revision", 0)
+        checked, reason = self._fallbacks.get(take.policy, (None, None))
+        if checked != revision:
+            body = _wire.bucket(take.policy, take.key, anonymous=True) | {"fallback": True}
+            yield (call := Call("/v1/explain", body, _wire.nothing, follow_up=True))
+            if call.error and call.error.code != "key-required":
+                return
+            reason = call.error.detail if call.error else None
+            self._fallbacks[take.policy] = revision, reason
+        if reason:
+            raise self._rejection_for(NotAppliedError("key-required", reason))
 
     def _take(self, charge: Charge) -> Any:
         """Return the decision, or with ASGI, an awaitable."""
@@ -271,7 +293,7 @@ class Middleware(Generic[A, C, R]):
             cause = repr(error)
         elif error.unavailable or error.code in ("too-many-requests", "closed"):
             rejection = Rejection(503, "Rate limiting is unavailable; retry later", {"Retry-After": "1"})
-        elif error.code == "cost-exceeds-burst":
+        elif error.code in ("cost-exceeds-burst", "key-required"):
             rejection = Rejection(400, BAD_INPUT)
         elif error.code == "permit-required":
             cause = "permit-required: the policy has a concurrency limit; pass permit=True to the middleware"
@@ -293,6 +315,12 @@ def checked_response(response: Any) -> Any:
             f"on_denied must return an application, or a framework's response, not {type(response).__name__}"
         )
     return response
+
+
+def _takes_request_first(function: Callable[..., Any]) -> bool:
+    """With swapped parameters, a condition such as `status != 401` would refund every request."""
+    names = list(inspect.signature(function).parameters) if inspect.isfunction(function) else []
+    return bool(names) and names[0] in ("request", "req", "scope", "environ")
 
 
 def _key(value: object) -> str:

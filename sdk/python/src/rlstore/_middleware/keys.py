@@ -1,24 +1,29 @@
 """Derives the same keys as the Go middleware, so that services in both languages share buckets."""
 
 import hashlib
+import re
 from collections.abc import Iterable
 from ipaddress import IPv4Address, IPv6Address, IPv6Network, ip_address, ip_network
 
 # `is_private` would also match documentation ranges and other reserved networks.
 _PRIVATE = [ip_network(each) for each in ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7")]
 _ISTIO_SIDECAR = IPv6Address("::6")  # over IPv4, it connects from 127.0.0.6, which is a loopback address
+_UWSGI_UNIX_PEER = "0.0.0.0"  # the address that uWSGI reports on a Unix socket
+_SCHEME = re.compile(rb"\A(bearer|basic)[ \t]+", re.IGNORECASE)
 
 
 def hashed(secret: str | bytes | None) -> str:
     """Derive a key from a secret, such as an API key, so that the secret is never sent to the cluster.
 
-    The key is 32 hex digits of the secret's SHA-256 hash, or "" if the secret is empty.
+    The key is 32 hex digits of the secret's SHA-256 hash, or "" if the secret is empty. All spellings of a leading
+    "Bearer " or "Basic " give the same key, because servers accept them all.
     """
     if not secret:
         return ""
     if isinstance(secret, str):
         secret = secret.encode(errors="surrogatepass")
-    return hashlib.sha256(secret).hexdigest()[:32]
+    normalized = _SCHEME.sub(lambda scheme: scheme[1].title() + b" ", secret)
+    return hashlib.sha256(normalized).hexdigest()[:32]
 
 
 def address_key(address: str | None) -> str:
@@ -44,25 +49,23 @@ def client_address(peer: str | None, forwarded_for: str | None, trusted: Iterabl
         trusted: The networks of your proxies, such as ["10.0.0.0/8"]. They must not include callers.
     """
     proxies = [ip_network(each, strict=False) for each in ([trusted] if isinstance(trusted, str) else trusted)]
-    address = peer or ""
+    address = "" if peer is None or peer == _UWSGI_UNIX_PEER else peer
     for hop in map(str.strip, reversed((forwarded_for or "").split(","))):
         ip = _parse(address)
         is_proxy = ip is None or any(ip in network for network in proxies)
         if not is_proxy or _parse(hop) is None:
             break
         address = hop
-    return address_key(address) or None
+    return address_key(address or peer) or None
 
 
-def is_keyed_by_proxy(key: str, peer: str, forwarded_for: str) -> bool:
-    """Return whether `key` is a private or loopback peer that has forwarded a request for another address."""
-    ip = _parse(peer)
+def is_untrusted_proxy(peer: str, forwarded_for: str) -> bool:
+    """Return whether the peer is a private or loopback address that has forwarded a request for another address."""
+    ip = _parse(peer) if forwarded_for else None
     if ip is None:
         return False
     is_internal = ip.is_loopback or ip == _ISTIO_SIDECAR or any(ip in network for network in _PRIVATE)
-    if not is_internal or key not in (peer, address_key(peer)):
-        return False
-    return all(_parse(hop.strip()) != ip for hop in forwarded_for.split(","))
+    return is_internal and all(_parse(hop.strip()) != ip for hop in forwarded_for.split(","))
 
 
 def _parse(host: str) -> IPv4Address | IPv6Address | None:
