@@ -1,5 +1,6 @@
 """The decorator for Flask, and the recipe that programs copied from the README until 0.14.0."""
 
+import contextlib
 import functools
 import io
 import subprocess
@@ -248,8 +249,80 @@ def test_a_decorator_is_set_up_once(app, client, policy, caplog):
         rate_limit(client, "api", refundIf=None)
     app.get("/")(rate_limit(client, policy(9))(lambda: "hello"))
     for _ in range(3):
-        app.test_client().get("/", headers={"X-Forwarded-For": "192.0.2.7"})
-    assert caplog.text.count("client-ip.md") == 1
+        app.test_client().get("/", environ_base={"REMOTE_ADDR": ""})
+    assert caplog.text.count("is not an IP address") == 1
+
+
+def test_outer_decorators_neither_marshal_nor_cache_a_denial(app, client, policy):
+    view, cache = rate_limit(client, policy(1), key=user)(lambda: {"balance": 5}), {}
+
+    @app.get("/<page>")
+    def cached(page):
+        if page not in cache:
+            cache[page] = view()
+        return {"marshaled": str(cache[page])}
+
+    assert statuses(app, ["/a", "/b", "/b?user=bob"]) == [200, 429, 200]
+    assert cache["b"] == {"balance": 5}
+
+
+@pytest.mark.parametrize("catcher", ["decorator", "handler", "trap"])
+def test_a_catch_all_does_not_replace_a_denial(app, client, policy, catcher):
+    view = rate_limit(client, policy(1), on_denied=lambda *_: ("slow down", 429))(lambda: "hello")
+    app.config["TRAP_HTTP_EXCEPTIONS"] = catcher == "trap"
+    app.register_error_handler(Exception, lambda _: ("sorry", 500))
+
+    @app.get("/")
+    def guarded():
+        with contextlib.suppress(Exception if catcher == "decorator" else ()):
+            return view()
+        return "sorry", 500
+
+    _, denied = [app.test_client().get("/") for _ in range(2)]
+    assert (denied.status_code, denied.text, "Retry-After" in denied.headers) == (429, "slow down", True)
+
+
+def exported():
+    return "hello"
+
+
+def test_a_decorator_above_the_route_is_an_error(app, client, policy, caplog):
+    limit = rate_limit(client, policy(1))
+
+    @limit
+    @app.get("/above")
+    def above():
+        return "hello"
+
+    @limit
+    @flask.stream_with_context
+    @app.get("/far-above")
+    def far_above():
+        yield "hello"
+
+    @app.get("/limited", endpoint="limited")
+    @limit
+    @app.get("/free")
+    def both_ways():
+        return "hello"
+
+    flask.Flask("other").get("/")(limit(exported))
+    app.get("/exported")(exported)
+    assert statuses(app, ["/above", "/far-above"]) == [500, 500]
+    assert "@rate_limit is above the route of above" in caplog.text
+    assert statuses(app, ["/limited", "/limited", "/free", "/exported"]) == [200, 429, 200, 200]
+
+
+@pytest.mark.parametrize("hook", ["teardown_request", "teardown_appcontext"])
+@pytest.mark.parametrize("ending", ["text", "stream", "error"])
+def test_a_teardown_error_frees_the_permit(app, client, policy, hook, ending):
+    p = policy(ONE_AT_A_TIME)
+    app.config["PROPAGATE_EXCEPTIONS"] = True
+    getattr(app, hook)(lambda _: 1 / 0)
+    app.get("/")(rate_limit(client, p, key=user, permit=True)(lambda: {"text": "a", "stream": iter("a")}[ending]))
+    with pytest.raises(ZeroDivisionError):
+        app.test_client().get("/")
+    assert client.peek(p, "ann").remaining == 1
 
 
 def test_flask_is_optional():

@@ -1,15 +1,18 @@
 """Per-route limits for Flask 2.3 or later. They are decorators, so they can run after authentication.
 
 A view's result or exception passes through unchanged, because outer decorators and error handlers depend on it. The
-final response and the end of the request are observed through Flask's signals.
+final response and the end of the request are observed through Flask's signals. A rejection is raised, because an outer
+decorator would marshal or cache a returned one.
 """
 
 import contextvars
 import copy
 import functools
+import inspect
+import sys
 from collections.abc import Callable
-from dataclasses import dataclass, field
 from typing import Any, cast
+from weakref import WeakSet
 
 import flask
 from werkzeug.wsgi import ClosingIterator
@@ -24,6 +27,8 @@ View = Callable[..., Any]
 
 _STATE = "_rlstore"  # an attribute of the request, because subrequests may share `g` or copy the environment
 
+_decorated: WeakSet[View] = WeakSet()  # the functions below a decorator, which a route must not call directly
+
 
 def rate_limit(client: Client, policy: str | Callable[[flask.Request], Any], **options: Any) -> Callable[[View], View]:
     """Return a decorator that limits a view. It coordinates with the request's other limits.
@@ -37,17 +42,24 @@ def rate_limit(client: Client, policy: str | Callable[[flask.Request], Any], **o
     limiter = _Limiter(cast(App, None), client, cast(Any, policy), **options)
 
     def decorate(view: View) -> View:
+        # A function that its module already exports isn't being defined, and another application may route it as is.
+        module = sys.modules.get(getattr(view, "__module__", ""))
+        if getattr(module, getattr(view, "__name__", ""), None) is not view:
+            _decorated.update(_layers(view))
+
         @functools.wraps(view)
         def limited(*args: Any, **kwargs: Any) -> Any:
             request = cast(Any, flask.request)._get_current_object()
             if not hasattr(request, _STATE):
-                setattr(request, _STATE, _State(_chain_of(request.environ) or _ViewChain(request.environ)))
+                setattr(request, _STATE, _State(request.environ))
             state: _State = getattr(request, _STATE)
             state.running += 1
             try:
                 rejection = limiter._admit(request.environ, request)
                 if rejection is not None:
-                    return flask.make_response(rejection)
+                    state.rejection = flask.make_response(rejection)
+                    state.rejection.make_sequence()  # Flask reads the raised response, too
+                    flask.abort(state.rejection)
                 return flask.current_app.ensure_sync(view)(*args, **kwargs)
             finally:
                 state.running -= 1
@@ -57,13 +69,20 @@ def rate_limit(client: Client, policy: str | Callable[[flask.Request], Any], **o
     return decorate
 
 
-@dataclass
+def _layers(view: object) -> list[View]:
+    """Return a function and the functions that it wraps."""
+    return [view, *_layers(getattr(view, "__wrapped__", None))] if inspect.isfunction(view) else []
+
+
 class _State:
     """What the decorators of one request share."""
 
-    chain: _Chain
-    links: list[Link[Client]] = field(default_factory=list)  # those of decorators with refund_if
-    running: int = 0  # the number of decorators that haven't returned
+    def __init__(self, environ: Environ) -> None:
+        self.links: list[Link[Client]] = []  # those of decorators with refund_if
+        self.running = 0  # the number of decorators that haven't returned
+        self.rejection: flask.Response | None = None  # it is sent even if a catch-all handler has replaced it
+        flask.after_this_request(lambda response: self.rejection or response)
+        self.chain = _chain_of(environ) or _ViewChain(environ)
 
 
 class _Limiter(RateLimitMiddleware):
@@ -84,6 +103,17 @@ class _ViewChain(_Chain):
         environ[CHAIN] = self
         self._copy: flask.Response | None = None
         flask.after_this_request(self._with_headers)  # it runs before the after_request functions
+        self._context = cast(Any, flask.globals.request_ctx)._get_current_object()
+        self._context.pop = self._pop
+
+    def _pop(self, *args: Any, **kwargs: Any) -> None:
+        """If a teardown function fails, Flask drops the response without closing it or sending a signal."""
+        vars(self._context).pop("pop", None)
+        try:
+            self._context.pop(*args, **kwargs)
+        except BaseException as error:
+            self.abort(error)
+            raise
 
     def _with_headers(self, response: flask.Response) -> flask.Response:
         """Return a copy, because the application may reuse its response for other requests."""
@@ -101,6 +131,16 @@ class _ViewChain(_Chain):
         if self._needs_body():
             self._body = ClosingIterator(response.iter_encoded(), getattr(response.response, "close", None))
             response.response = self
+
+
+@flask.request_started.connect
+def _check_order(app: flask.Flask, **_: Any) -> None:
+    """Fail a route that bypasses its decorator, unless the application also routes the decorated function."""
+    view = app.view_functions.get(flask.request.endpoint or "")
+    if not inspect.isfunction(view) or view not in _decorated:
+        return
+    if not any(view in _layers(other)[1:] for other in app.view_functions.values()):
+        raise RuntimeError(f"@rate_limit is above the route of {view.__name__}, so it limits nothing; move it below")
 
 
 @flask.request_finished.connect
