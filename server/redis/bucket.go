@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"fmt"
 	"math"
 	"time"
 
@@ -16,8 +17,11 @@ type redisBucket struct {
 	interval    float64 // seconds per token
 }
 
-// newRedisBucket returns a bucket that gets rate tokens in period seconds.
-func newRedisBucket(key string, burst int64, rate, period float64) redisBucket {
+// bucket returns a bucket in the selected database that gets rate tokens in period seconds.
+func (c *conn) bucket(key string, burst int64, rate, period float64) redisBucket {
+	if c.db != 0 {
+		key = fmt.Sprintf("db=%d %s", c.db, key)
+	}
 	const year = 366 * 24 * 3600
 	if rate != math.Trunc(rate) || rate > 1e15 || period < 0.001 || period > year {
 		// The cluster needs whole tokens and nanoseconds. So keep the interval, but use the shortest period that is at

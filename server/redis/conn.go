@@ -22,6 +22,7 @@ type conn struct {
 	id      int
 	name    string // set by CLIENT SETNAME
 	secret  string // set by AUTH
+	db      int64  // set by SELECT
 	resp3   bool   // set by HELLO
 	closing bool   // ignore further commands
 	out     []byte // encoded replies that have not been sent yet

@@ -74,12 +74,13 @@ func (*conn) ping(args []string) any {
 	return args[0]
 }
 
-func (*conn) selectDB(args []string) any {
-	if args[0] != "0" {
-		return rejection{
-			reason: reasonArguments, error: errors.New("ERR DB index is out of range; rlstore only has database 0"),
-		}
+func (c *conn) selectDB(args []string) any {
+	var p argParser
+	db := p.wholeNumber("the database", args[0])
+	if p.err != nil {
+		return p.err
 	}
+	c.db = db
 	return replyOK
 }
 

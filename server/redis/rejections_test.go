@@ -59,7 +59,7 @@ func TestRejectionsAreCountedLoggedAndShown(t *testing.T) {
 		{"EVALSHA secret 0 -> NOSCRIPT…", "script", "command=EVALSHA", "the command EVALSHA"},
 		{"ALLOW secret -> ERR invalid…", "arguments", "script=" + known, "the arguments of the script " + known},
 		{"CL.THROTTLE secret 1 1 x -> ERR…", "arguments", "=CL.THROTTLE", "the arguments of the command CL.THROTTLE"},
-		{"SELECT 1 -> ERR DB…", "arguments", "command=SELECT", "the arguments of the command SELECT"},
+		{"SELECT -1 -> ERR…", "arguments", "command=SELECT", "the arguments of the command SELECT"},
 		{"MULTI -> \"OK\"\nDEL secret -> ERR…\nEXEC -> EXECABORT…", "transaction", "=DEL", "DEL in a transaction"},
 	} {
 		p := startWatchedPort(t)

@@ -12,9 +12,9 @@ import (
 func formatFloat(n float64) string { return strconv.FormatFloat(n, 'f', -1, 64) }
 
 // parseRedisRate parses the arguments that both redis_rate scripts take: burst, rate, period and cost.
-func parseRedisRate(key string, args []string) (b redisBucket, cost int64, err error) {
+func (c *conn) parseRedisRate(key string, args []string) (b redisBucket, cost int64, err error) {
 	var p argParser
-	b = newRedisBucket(key, p.wholeNumber("burst", args[0]),
+	b = c.bucket(key, p.wholeNumber("burst", args[0]),
 		p.positiveNumber("rate", args[1]), p.positiveNumber("period", args[2]))
 	cost = p.signedCost("cost", args[3])
 	return b, cost, p.err
@@ -37,7 +37,7 @@ func redisRateReply(b redisBucket, cost int64, res adapter.Result) any {
 
 // allowN imitates redis_rate's AllowN, which takes the whole cost or nothing.
 func (c *conn) allowN(key string, args []string) any {
-	b, cost, err := parseRedisRate(key, args)
+	b, cost, err := c.parseRedisRate(key, args)
 	if err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func (c *conn) allowN(key string, args []string) any {
 // allowAtMost imitates redis_rate's AllowAtMost. After a denial, which charges nothing, it retries with the
 // tokens that are left.
 func (c *conn) allowAtMost(key string, args []string) any {
-	b, cost, err := parseRedisRate(key, args)
+	b, cost, err := c.parseRedisRate(key, args)
 	if err != nil {
 		return err
 	}
@@ -71,7 +71,7 @@ func (c *conn) allowAtMost(key string, args []string) any {
 // caller's clock (ignored) and the cost.
 func (c *conn) springScript(key string, args []string) any {
 	var p argParser
-	b := newRedisBucket(key, p.wholeNumber("capacity", args[1]), p.positiveNumber("rate", args[0]), 1)
+	b := c.bucket(key, p.wholeNumber("capacity", args[1]), p.positiveNumber("rate", args[0]), 1)
 	cost := p.wholeNumber("cost", args[3])
 	if p.err != nil {
 		return p.err
@@ -88,7 +88,7 @@ func (c *conn) springScript(key string, args []string) any {
 func (c *conn) traefikScript(key string, args []string) any {
 	var p argParser
 	rate, maxWait := p.positiveNumber("rate", args[0]), p.wholeNumber("the longest wait", args[4])
-	b := newRedisBucket(key, p.wholeNumber("burst", args[1]), rate, 1e-6)
+	b := c.bucket(key, p.wholeNumber("burst", args[1]), rate, 1e-6)
 	if p.err != nil {
 		return p.err
 	}

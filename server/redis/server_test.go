@@ -29,9 +29,33 @@ import (
 func TestUnsupportedCommandsLeaveTheConnectionUsable(t *testing.T) {
 	playInBothProtocols(t, `
 		HELLO 4 -> NOPROTO unsupported protocol version; use 2 or 3
-		SELECT 1 -> ERR DB index is out of range; rlstore only has database 0
+		SELECT -1 -> ERR invalid…
 		GET k -> ERR unknown command 'GET'; rlstore supports AUTH, CL.THROTTLE…
 		CLIENT GETNAME -> "x"
+	`)
+}
+
+func TestEachDatabaseHasItsOwnBucketsButSharesPolicies(t *testing.T) {
+	const takes = `
+		SPRING s.tokens s.time 1 1 0 1 -> [1,0]
+		SPRING s.tokens s.time 1 1 0 1 -> [0,0]
+		ALLOW a 1 1 1 1 -> [1,0,…
+		ATMOST m 1 1 1 1 -> [1,0,…
+		TRAEFIK t 0.000001 1 2 0 0 -> ["true","0","0"]
+		CL.THROTTLE c 0 1 1 -> [0,1,0,-1,1]`
+	addr, _ := startServer(t)
+	for db := range 3 {
+		r := connect(t, goredis.Options{Addr: addr, DB: db})
+		play(t, r, takes)
+		play(t, r, fmt.Sprintf("RL.TAKE api k -> [1,10,%d,…", 9-db))
+	}
+	play(t, connect(t, goredis.Options{Addr: addr, DB: 1}), `
+		DEL c -> 1
+		CL.THROTTLE c 0 1 1 -> [0,1,0,-1,1]
+		SELECT x -> ERR invalid…
+		DEL c -> 1
+		SELECT 0 -> "OK"
+		CL.THROTTLE c 0 1 1 -> [1,1,0,1,1]
 	`)
 }
 

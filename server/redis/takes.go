@@ -36,7 +36,7 @@ func (c *conn) take(args []string) any {
 func (c *conn) throttle(args []string) any {
 	var p argParser
 	burst := min(p.wholeNumber("max_burst", args[1]), api.MaxCost) + 1 // max_burst doesn't count the first token
-	b := newRedisBucket(args[0], burst, p.positiveNumber("count", args[2]), p.positiveNumber("period", args[3]))
+	b := c.bucket(args[0], burst, p.positiveNumber("count", args[2]), p.positiveNumber("period", args[3]))
 	cost := int64(1)
 	if len(args) > 4 {
 		cost = p.signedCost("quantity", args[4])
@@ -57,7 +57,7 @@ func (c *conn) throttle(args []string) any {
 func (c *conn) del(keys []string) any {
 	var requests []adapter.Request
 	for _, key := range keys {
-		peek := newRedisBucket(key, 1, 1, 1).request(0) // any limit finds the key's bucket
+		peek := c.bucket(key, 1, 1, 1).request(0) // any limit finds the key's bucket
 		reset := peek
 		reset.Kind = wire.Reset
 		requests = append(requests, peek, reset)
