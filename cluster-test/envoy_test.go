@@ -63,11 +63,9 @@ func TestASingleEnvoyServiceKeepsItsCounts(t *testing.T) {
 	n.start(t)
 	wantHit(t, addr, 2, false)
 
-	other, addr := startRatelimit(t) // the directory is locked by the first service
-	wantHit(t, addr, 100, true)
-	wantHit(t, addr, 1, false)
-	if log := other.Log.Since(0); !strings.Contains(log, "in memory") {
-		t.Errorf("want a warning that counts are kept in memory, got: %s", log)
+	other, _ := startRatelimit(t) // the directory is locked by the first service
+	if other.waitExit(t) == 0 || !strings.Contains(other.Log.Since(0), "RLSTORE_DATA_DIR") {
+		t.Errorf("want a failure that mentions RLSTORE_DATA_DIR, got: %s", other.Log.Since(0))
 	}
 }
 

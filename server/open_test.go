@@ -16,7 +16,7 @@ import (
 	"github.com/rlstore/rlstore/server/redis"
 )
 
-// 'rlstore ratelimit' counts in memory after such an error, so no other mistake may look like one.
+// 'rlstore ratelimit' suggests another directory after such an error, so no other mistake may look like one.
 func TestOnlyAnUnwritableOrLockedDataDirectoryIsUnusable(t *testing.T) {
 	t.Parallel()
 	inUse, damaged := t.TempDir(), t.TempDir()

@@ -17,6 +17,7 @@ type descriptor struct {
 	refund       bool // the hits are given back instead of charged
 	quota        bool // it denies the request only if all other quotas do
 	unlimited    bool
+	failure      error  // why the cluster could not decide one of its limits
 	isRepeated   bool   // its denial is from memory, so it charges nothing
 	binding      *check // nil if no limit applies
 }
@@ -40,12 +41,24 @@ func (c *check) request(kind wire.Kind) adapter.Request {
 	}}
 }
 
-// record translates the cluster's answer into Envoy's terms, and updates the descriptor's binding check.
+// isRuleError reports whether err is about one rule's policy, and lasts until someone corrects it.
+func isRuleError(err error) bool {
+	return hasCode(err, api.UnknownPolicy) || hasCode(err, api.PermitRequired)
+}
+
+func hasCode(err error, code api.Code) bool { return err != nil && api.AsProblem(err).Code == code }
+
+// record translates the cluster's answer into Envoy's terms, and updates the descriptor's binding check. It doesn't
+// return a rule error, because the other rules must still be charged.
 func (c *check) record(kind wire.Kind, a adapter.Result) error {
-	if a.Err != nil && api.AsProblem(a.Err).Code != api.CostExceedsBurst { // which counts as a denial
+	c.Result = a
+	if a.Err != nil && !hasCode(a.Err, api.CostExceedsBurst) { // which counts as a denial
+		c.descriptor.failure = a.Err
+		if isRuleError(a.Err) {
+			return nil
+		}
 		return a.Err
 	}
-	c.Result = a
 	c.Charged = a.Charged && kind == wire.Take
 	if c.isCounter() {
 		// The cluster counts down from a huge limit, so only the difference matters. For example, with a rule of 10

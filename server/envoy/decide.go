@@ -36,28 +36,40 @@ func (s *service) decide(ctx context.Context, req *rls.RateLimitRequest) (*rls.R
 	if s.chargeOnlyIfAllowed {
 		err = s.chargeIfAllowed(ctx, descriptors, checks)
 	} else {
-		err = s.askCluster(ctx, wire.Take, checks)
+		err = s.charge(ctx, checks)
 	}
-	if err != nil {
-		s.stats.Add(callStats, "redis_error", 1) // existing alerts use this name
-		s.logThrottle.Do(func() { s.Log.Error("the cluster could not decide a request", "error", err) })
-		s.takeBackUsage(ctx, checks)
-		return nil, err
-	}
-	s.rememberDenials(checks, sent)
+	failure := err
 	for i := range descriptors {
-		s.addRuleStats(&descriptors[i])
+		failure = cmp.Or(failure, descriptors[i].failure)
+	}
+	if failure != nil {
+		s.stats.Add(callStats, "redis_error", 1) // existing alerts use this name
+		s.logThrottle.Do(func() { s.Log.Error("the cluster could not decide a request", "error", failure) })
 	}
 	overall := responseCode(s.isOverLimit(descriptors))
 	if overall == rls.RateLimitResponse_OVER_LIMIT && s.shadowMode {
 		s.stats.Add(serviceStats, "global_shadow_mode", 1)
 		overall = rls.RateLimitResponse_OK
 	}
+	if err == nil {
+		s.rememberDenials(checks, sent)
+	} else if overall == rls.RateLimitResponse_OK { // a denial stands, whatever the undecided limits would say
+		s.takeBackUsage(ctx, checks)
+		return nil, err
+	}
+	for i := range descriptors {
+		s.addRuleStats(&descriptors[i])
+	}
 	// After a timeout, Envoy may have served the request or not. Only for a report has this service let that time pass.
 	isReport := func(c *check) bool { return c.descriptor.isReport() }
 	outwaitedEnvoy := ctx.Err() != nil && slices.ContainsFunc(checks, isReport)
 	if overall == rls.RateLimitResponse_OVER_LIMIT || outwaitedEnvoy {
 		s.takeBackUsage(ctx, checks)
+	}
+	if failure != nil && overall == rls.RateLimitResponse_OK {
+		// After a rule error, the other rules stay charged. Envoy serves such a request by default, so a refund would
+		// lift their limits.
+		return nil, failure
 	}
 	return s.respond(req, descriptors, overall)
 }
@@ -166,6 +178,8 @@ func (s *service) isOverLimit(descriptors []descriptor) bool {
 	var quotaOver, quotaLeft bool
 	for _, d := range descriptors {
 		switch {
+		case d.binding == nil && d.failure != nil:
+			quotaLeft = quotaLeft || d.quota && !isRuleError(d.failure) // an undecided quota may have room
 		case d.binding == nil:
 			// With QUOTA_MODE, envoyproxy/ratelimit sees a descriptor without a limit as a quota that never runs out.
 			quotaLeft = quotaLeft || s.quotaMode && !d.unlimited
@@ -179,9 +193,31 @@ func (s *service) isOverLimit(descriptors []descriptor) bool {
 	return quotaOver && !quotaLeft
 }
 
-// refundTimeout is how long a refund may take. We don't refund to a window that ends sooner, because the
-// refund might land in the next window.
-const refundTimeout = 100 * time.Millisecond
+// How long a refund may take. We don't refund to a window that ends sooner, because the refund might land in the next
+// window.
+const (
+	refundTimeout     = 100 * time.Millisecond
+	longRefundTimeout = time.Second // for a flood, in which the cluster is slow
+)
+
+// charge charges all checks. The limits of a rule may be in different shards, so if its denials are free, charge then
+// refunds the limits that outlast a denial.
+func (s *service) charge(ctx context.Context, checks []*check) error {
+	began := time.Now()
+	err := s.askCluster(ctx, wire.Take, checks)
+	var longer []*check
+	for _, c := range checks {
+		deniesSooner := func(other *check) bool {
+			isDenial := other.Err == nil && !other.Allowed
+			return other.descriptor == c.descriptor && isDenial && other.ResetAfter < c.ResetAfter
+		}
+		if c.descriptor.isOver() && s.isDenialFree(c) && slices.ContainsFunc(checks, deniesSooner) {
+			longer = append(longer, c)
+		}
+	}
+	s.refundCharged(ctx, longer, began, longRefundTimeout)
+	return err
+}
 
 // chargeIfAllowed charges all checks or none. Their keys may be in different shards, so it peeks first. If
 // another request then wins the race, it gives the hits back. If that fails, they stay charged.
@@ -205,12 +241,12 @@ func (s *service) chargeIfAllowed(ctx context.Context, descriptors []descriptor,
 			billed, checks = partition(checks, (*check).isMetered)
 		}
 		s.takeDenied(ctx, checks)
-		s.refundCharged(ctx, checks, began)
+		s.refundCharged(ctx, checks, began, refundTimeout)
 		return s.askCluster(ctx, wire.Take, billed)
 	}
 	err := s.askCluster(ctx, wire.Take, checks)
 	if err != nil || s.isOverLimit(descriptors) {
-		s.refundCharged(ctx, checks, began)
+		s.refundCharged(ctx, checks, began, refundTimeout)
 	}
 	return err
 }
@@ -269,17 +305,17 @@ func (s *service) takeDenied(ctx context.Context, checks []*check) {
 }
 
 // refundCharged gives back the hits that the cluster has taken since began, except those that count as usage.
-func (s *service) refundCharged(ctx context.Context, checks []*check, began time.Time) {
+func (s *service) refundCharged(ctx context.Context, checks []*check, began time.Time, timeout time.Duration) {
 	var refunds []adapter.Request
 	for _, c := range checks {
 		isBucket := c.limit != nil && !c.limit.IsCounter()
-		inSameWindow := c.ResetAfter.Duration()-time.Since(began) > refundTimeout
+		inSameWindow := c.ResetAfter.Duration()-time.Since(began) > timeout
 		if c.Charged && !c.Recorded() && (isBucket || inSameWindow) {
 			refunds = append(refunds, c.request(wire.Refund))
 		}
 	}
 	if len(refunds) > 0 {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), refundTimeout)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 		defer cancel()
 		s.store.Decide(ctx, proxy{ctx}, refunds)
 	}

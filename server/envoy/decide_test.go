@@ -177,3 +177,79 @@ func TestARequestThatMatchesTooManyLimitsChargesNothing(t *testing.T) {
 		fmt.Sprintf("the request matches %d limits; the maximum is %d", api.MaxBatch+1, api.MaxBatch))
 	f.wantResponse("a=1", "OK 1/2")
 }
+
+func TestARuleWithAnUnusablePolicyLeavesTheOthersInForce(t *testing.T) {
+	for _, c := range []struct {
+		name, other, policy, failure string
+		passes                       int
+	}{
+		{"a window", hourly(3), "typo", "typo", 3},
+		{"a policy", "policy: plan", "typo", "typo", 2},
+		{"a billed policy", "policy: bill", "typo", "typo", 10},
+		{"a shadow rule", "policy: bill", "typo, shadow_mode: true", "typo", 10},
+		{"count_denied", hourly(3), "typo, count_denied: true", "typo", 3},
+		{"quotas", hourly(3) + ", quota_mode: true", "typo, quota_mode: true", "typo", 3},
+		{"a concurrency limit", "policy: bill", "slots", "permit", 10},
+	} {
+		for _, setting := range []string{"false", "true"} {
+			t.Run(c.name+"/"+setting, func(t *testing.T) {
+				f := start(t, "{key: a, "+c.other+"}, {key: b, policy: "+c.policy+"}",
+					vars{chargeOnlyIfAllowed: setting, "LOCAL_CACHE_SIZE_IN_BYTES": "1"})
+				for range c.passes { // the call fails, so Envoy's failure_mode_deny decides
+					testutil.Contains(t, "the response", formatResponse(f.ask("b=k a=k")), c.failure)
+				}
+				for range 10 {
+					testutil.Contains(t, "the response", formatResponse(f.ask("b=k a=k")), "OVER_LIMIT", " !0/")
+				}
+			})
+		}
+	}
+}
+
+func TestADenialStandsWhileAnotherShardIsDown(t *testing.T) {
+	for _, setting := range []string{"false", "true"} {
+		f := start(t, "{key: a, policy: plan}, {key: b, policy: bill}, {key: q, policy: plan, quota_mode: true}",
+			vars{chargeOnlyIfAllowed: setting})
+		f.wantResponse("a=k,+2", "OK 0/2")
+		f.wantResponse("a="+keyWithoutLeader+" a=k", "OVER_LIMIT 0/0 !0/2")
+		testutil.Contains(t, "with room", formatResponse(f.ask("a="+keyWithoutLeader+" b=k")), "no leader")
+		testutil.Equal(t, "the usage", f.used("bill"), 0)
+		testutil.Contains(t, "with quotas", formatResponse(f.ask("q="+keyWithoutLeader+" q=k")), "no leader")
+	}
+}
+
+func TestADeniedBurstDoesNotUseUpTheDay(t *testing.T) {
+	const day = "{unit: day, requests_per_unit: 100}"
+	for name, rule := range map[string]string{
+		"a policy": "policy: daily",
+		"windows":  "rate_limits: [{unit: second, requests_per_unit: 5}, " + day + "]",
+		"a bucket": "rate_limits: [{algorithm: token_bucket, unit: second, requests_per_unit: 5}, " + day + "]",
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := start(t, "{key: a, "+rule+"}", nil)
+			passes := func(requests int) (n int) {
+				for range requests {
+					if strings.HasPrefix(formatResponse(f.ask("a=k")), "OK") {
+						n++
+					}
+				}
+				f.Advance(time.Second)
+				return n
+			}
+			testutil.Equal(t, "the burst's allowed requests", passes(150), 5)
+			later := 0
+			for range 25 {
+				later += passes(6)
+			}
+			testutil.Equal(t, "the allowed requests after the burst", later, 95)
+		})
+	}
+}
+
+// Envoy may send an addend after the response, and the budget would never run out if the last one didn't count.
+func TestAnAddendIsChargedEvenIfItDoesNotFit(t *testing.T) {
+	f := start(t, "{key: a, policy: daily}", nil)
+	f.wantResponse("a=k,+4", "OK 1/5")
+	f.wantResponse("a=k,+4", "OVER_LIMIT !0/5")
+	f.wantResponse("a=k,+0", "OVER_LIMIT !0/5")
+}

@@ -24,6 +24,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/cluster-test/process"
@@ -58,6 +59,10 @@ const policies = `
 {name: login, block_for: 2h, limits: [{rate: 1, per: 1m}]}
 ---
 {name: mixed, limits: [{name: real, rate: 5, per: 1h}, {name: new, rate: 1, per: 1h, enforcement: shadow}]}
+---
+{name: daily, limits: [{name: second, rate: 5, per: 1s}, {name: day, algorithm: fixed_window, rate: 100, per: day}]}
+---
+{name: slots, limits: [{algorithm: concurrency, max: 1}]}
 ---
 {name: bill, limits: ` + billedLimits + `}
 ---
@@ -103,6 +108,9 @@ func startOn(t *testing.T, store *rltest.Store, descriptors string, env vars) *f
 	return f
 }
 
+// Every request for this key fails, as in an outage of its shard.
+const keyWithoutLeader = "leaderless"
+
 // patientStore ignores deadlines, so that a slow machine doesn't lose a refund.
 type patientStore struct {
 	adapter.Store
@@ -117,7 +125,13 @@ func (s patientStore) CheckAccess(ctx context.Context) error {
 }
 
 func (s patientStore) Decide(ctx context.Context, who adapter.Identity, requests []adapter.Request) []adapter.Result {
-	return s.Store.Decide(context.WithoutCancel(ctx), who, requests)
+	results := s.Store.Decide(context.WithoutCancel(ctx), who, requests)
+	for i, r := range requests {
+		if r.Key == keyWithoutLeader {
+			results[i] = adapter.Result{Err: api.NewProblem(api.NoLeader, "the shard has no leader")}
+		}
+	}
+	return results
 }
 
 func (f *fixture) dial(addr string, opt grpc.DialOption) {
@@ -166,6 +180,13 @@ func (f *fixture) await(text func() string, parts ...string) {
 			f.Fatalf("timed out waiting for %q in:\n%s", want, text())
 		}
 	}
+}
+
+// wantHealth checks the first response of /healthcheck.
+func (f *fixture) wantHealth(parts ...string) {
+	f.Helper()
+	f.await(f.fetcher(f.debug+"/"), "/rlconfig")
+	testutil.Contains(f.T, "the health", f.fetcher(f.http+"/healthcheck")(), parts...)
 }
 
 func (f *fixture) ask(descriptors string) (*rls.RateLimitResponse, error) {

@@ -14,7 +14,7 @@ func TestHeadersHaveTheLongestWaitOfAllDenials(t *testing.T) {
 {name: minute, limits: [{rate: 1, per: 1m}]}`, rltest.At(time.Unix(1_800_000_000, 0)))
 	f := startOn(t, store, "{key: a, policy: day}, {key: b, policy: minute}", vars{"LIMIT_RESPONSE_HEADERS_ENABLED": "true"})
 	testutil.Contains(t, "the first request", formatResponse(f.ask("a=k b=k")), "OK")
-	testutil.Contains(t, "the second", formatResponse(f.ask("a=k b=k")), "RateLimit-Reset: 172800") // denied hits count
+	testutil.Contains(t, "the second", formatResponse(f.ask("a=k b=k")), "RateLimit-Reset: 86400")
 }
 
 func TestHeadersDoNotSlowCallersDownForALimitThatDeniesNothing(t *testing.T) {

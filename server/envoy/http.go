@@ -28,8 +28,8 @@ func (s *service) httpRoutes() http.Handler {
 	mux.HandleFunc("/healthcheck", func(w http.ResponseWriter, r *http.Request) {
 		resp, _ := s.health.Check(r.Context(), &healthpb.HealthCheckRequest{})
 		if resp.GetStatus() != healthpb.HealthCheckResponse_SERVING {
-			if rejection := s.rejection.Load(); rejection != nil {
-				http.Error(w, (*rejection).Error(), http.StatusInternalServerError)
+			if err := s.healthError(); err != nil {
+				http.Error(w, err.Error(), http.StatusInternalServerError)
 			} else {
 				w.WriteHeader(http.StatusInternalServerError)
 			}

@@ -3,7 +3,9 @@
 package envoy
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"runtime/debug"
 	"strings"
@@ -63,6 +65,7 @@ type service struct {
 	denials       localdecide.Denials[adapter.Result]
 	healthMu      sync.Mutex            // held in updateHealth
 	rejection     atomic.Pointer[error] // why a remote cluster rejects the service; nil if it doesn't
+	loadError     atomic.Pointer[error] // why the last rejected configuration was invalid
 	tracer        trace.TracerProvider  // may be nil
 	logThrottle   rate.Sometimes        // throttles errors that every request would log
 
@@ -158,8 +161,8 @@ func (s *service) checkPolicies(ctx context.Context) {
 			if r.Policy == "" {
 				continue
 			}
-			if err := s.probe(ctx, r.Policy); err != nil && api.AsProblem(err).Code == api.UnknownPolicy {
-				s.Log.Warn("a rule names a policy that doesn't exist, so its requests fail and Envoy may allow them",
+			if hasCode(s.probe(ctx, r.Policy), api.UnknownPolicy) {
+				s.Log.Warn("a rule names a policy that doesn't exist, so Envoy may allow what no other rule denies",
 					"rule", r.Path, "policy", r.Policy)
 			}
 		}
@@ -174,16 +177,20 @@ func (s *service) probe(ctx context.Context, policy string) error {
 
 // loadConfig activates a new configuration, or keeps the old one if it is invalid. It is a [rules.Loader].
 func (s *service) loadConfig(docs []rules.Document, err error) error {
-	for _, w := range rules.Lint(docs) {
+	warnings, voided := rules.Lint(docs)
+	for _, w := range warnings {
 		s.Log.Warn("a rule may not do what you expect", "file", w.File, "line", w.Line, "reason", w.Text)
 	}
 	var config rules.Config
+	err = cmp.Or(err, voided)
 	if err == nil {
 		config, err = rules.Build(docs, s.options)
 	}
 	if err != nil {
 		s.Log.Error("Error loading new configuration: " + err.Error())
 		s.stats.Add(serviceStats, "config_load_error", 1)
+		s.loadError.Store(&err)
+		s.updateHealth()
 		return err
 	}
 	s.config.Store(&config)
@@ -209,11 +216,25 @@ func (s *service) setRejection(rejection error) {
 	s.updateHealth()
 }
 
+// healthError returns why the service is unhealthy, or nil. A failed reload keeps the old rules, so it passes.
+func (s *service) healthError() error {
+	config, loadError, rejection := s.config.Load(), s.loadError.Load(), s.rejection.Load()
+	switch {
+	case rejection != nil:
+		return *rejection
+	case config == nil && loadError != nil:
+		return fmt.Errorf("no rules are loaded: %w", *loadError)
+	case s.healthNeedsDomain && (config == nil || len(*config) == 0):
+		return errors.New("no rules are loaded")
+	}
+	return nil
+}
+
 func (s *service) updateHealth() {
 	s.healthMu.Lock()
 	defer s.healthMu.Unlock()
-	status, config := healthpb.HealthCheckResponse_SERVING, s.config.Load()
-	if s.rejection.Load() != nil || s.healthNeedsDomain && (config == nil || len(*config) == 0) {
+	status := healthpb.HealthCheckResponse_SERVING
+	if s.healthError() != nil {
 		status = healthpb.HealthCheckResponse_NOT_SERVING
 	}
 	s.health.SetServingStatus("", status)

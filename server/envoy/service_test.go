@@ -3,6 +3,7 @@ package envoy
 import (
 	"fmt"
 	"net"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -29,7 +30,7 @@ func shopConfig(key string, limit int) string {
 func TestAConfigMapIsReloadedAndCountsSurvive(t *testing.T) {
 	f := start(t, "{}", vars{"LOG_FORMAT": "json", "MERGE_DOMAIN_CONFIG": "true", "RUNTIME_IGNOREDOTFILES": "false"})
 	f.await(f.log, `"level":"error","@message":"Error loading new configuration: shop.yaml: descriptor has empty key"`)
-	f.await(f.fetcher(f.http+"/healthcheck"), "200 OK")
+	f.await(f.fetcher(f.http+"/healthcheck"), "500 no rules are loaded: shop.yaml: descriptor has empty key")
 	f.wantResponse("a=1", "no rate limit configuration loaded")
 
 	// Kubernetes mounts a ConfigMap as links into ..data, which links to the current version.
@@ -49,12 +50,41 @@ func TestAConfigMapIsReloadedAndCountsSurvive(t *testing.T) {
 	f.write("v1/config/.bad", "")
 	f.await(f.log, ".bad: config file cannot have empty domain")
 	f.wantResponse("a=1", "OK 3/9")
+	f.wantHealth("200 OK")
 }
 
-func TestAMissingDirectoryIsReportedAndAllowsEverything(t *testing.T) {
-	f := start(t, "{key: a, "+hourly(0)+"}", vars{"RUNTIME_SUBDIRECTORY": "typo"})
-	f.await(f.log, "the configuration directory doesn't exist")
+func TestTheServiceIsUnhealthyUntilItHasRules(t *testing.T) {
+	for _, watchRoot := range []string{"true", "false"} {
+		t.Run("RUNTIME_WATCH_ROOT="+watchRoot, func(t *testing.T) {
+			t.Parallel()
+			f := start(t, "", vars{"RUNTIME_SUBDIRECTORY": "later", "RUNTIME_WATCH_ROOT": watchRoot})
+			health := f.fetcher(f.http + "/healthcheck")
+			f.wantHealth("500 no rules are loaded: ", "no such file", "RUNTIME_ROOT")
+			testutil.Must(t, os.MkdirAll(f.dir+"/v1/later/config", 0o700))
+			f.await(health, "has no files")
+			f.write("v1/later/config/shop.yaml", "{domain: shop, descriptors: [{key: a, unit: hour}]}")
+			f.await(health, "500 no rules are loaded: shop.yaml:1: unit is ignored here")
+			f.write("v1/later/config/shop.yaml", shopConfig("a", 1))
+			f.await(health, "200 OK")
+
+			// Whatever fills the directory may not be done yet.
+			f.write("v1/later/config/more.yaml", "{domain: more, descriptors: [{key: b, policy: plan}]}")
+			f.await(f.fetcher(f.debug+"/rlconfig"), "more.b")
+			f.wantResponse("a=1 a=1", "OVER_LIMIT 0/1 !0/1")
+		})
+	}
+}
+
+func TestAnEmptyDirectoryCanBeAllowed(t *testing.T) {
+	root := t.TempDir()
+	f := start(t, "", vars{
+		"RUNTIME_ROOT": root, "RUNTIME_APPDIRECTORY": ".", "RUNTIME_WATCH_ROOT": "true",
+		"HEALTHY_WITH_AT_LEAST_ONE_CONFIG_LOADED": "false",
+	})
+	f.wantHealth("200 OK")
 	f.wantResponse("a=1", "OK 0/0")
+	testutil.Must(t, os.WriteFile(root+"/shop.yaml", []byte(shopConfig("a", 1)), 0o600))
+	f.await(f.fetcher(f.debug+"/rlconfig"), "shop.a")
 }
 
 func TestAMissingPolicyIsReportedWhenItsRuleIsLoaded(t *testing.T) {
@@ -67,7 +97,7 @@ func TestAMissingPolicyIsReportedWhenItsRuleIsLoaded(t *testing.T) {
 	}
 }
 
-func TestANewRootIsLoadedAndHealthFollows(t *testing.T) {
+func TestANewRootIsLoadedUnlessItIsEmpty(t *testing.T) {
 	socket := t.TempDir() + "/s"
 	crashed, err := net.ListenUnix("unix", &net.UnixAddr{Name: socket}) // its file must not block the next start
 	testutil.Must(t, err)
@@ -88,9 +118,13 @@ func TestANewRootIsLoadedAndHealthFollows(t *testing.T) {
 	f.await(health, "is SERVING")
 	f.write("v2/config/.hidden", "")
 	f.link("v2", "current")
-	f.await(health, "is NOT_SERVING")
-	f.await(f.fetcher(f.http+"/healthcheck"), "500")
-	f.wantResponse("a=1", "OK 0/0")
+	f.await(f.log, "has no files")
+	testutil.Equal(t, "the health", health(), "is SERVING")
+	f.wantResponse("a=1", "OVER_LIMIT !0/0")
+
+	f.write("v3/config/shop.yaml", shopConfig("a", 7))
+	f.link("v3", "current")
+	f.await(f.fetcher(f.debug+"/rlconfig"), "requests_per_unit=7")
 }
 
 // controlPlane is an xDS server, built from the same library as Envoy Gateway's.
@@ -173,6 +207,24 @@ func TestRulesFollowTheXDSServer(t *testing.T) {
 	defer plane.serve(dir+"xds", mutual("gateway", ""))()
 	f.await(plane.lastAck, "version 8")
 	f.wantResponse("a=1", "OK 5/8")
+}
+
+// Envoy Gateway sends no resources until somebody defines a limit, and restarts an unhealthy service.
+func TestXDSMaySendNoRulesButNotInvalidOnes(t *testing.T) {
+	socket := t.TempDir() + "/xds"
+	plane := &controlPlane{t: t, snapshots: cache.NewSnapshotCache(false, cache.IDHash{}, nil)}
+	plane.publish(5, conf.RateLimitUnit_UNKNOWN)
+	defer plane.serve(socket, insecure.NewCredentials())()
+	f := start(t, "", vars{
+		"CONFIG_TYPE": "GRPC_XDS_SOTW", "CONFIG_GRPC_XDS_SERVER_URL": "unix://" + socket,
+		"CONFIG_GRPC_XDS_NODE_ID": "envoy-ratelimit",
+	})
+	f.wantHealth("500 no rules are loaded: web: invalid rate limit unit")
+
+	empty, err := cache.NewSnapshot("empty", map[string][]types.Resource{rules.TypeURL: nil})
+	testutil.Must(t, err)
+	testutil.Must(t, plane.snapshots.SetSnapshot(t.Context(), "envoy-ratelimit", empty))
+	f.await(f.fetcher(f.http+"/healthcheck"), "200 OK")
 }
 
 func TestAForcedStartDoesNotWaitForXDS(t *testing.T) {

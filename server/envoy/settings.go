@@ -42,7 +42,7 @@ type Settings struct {
 	source             rules.Source
 	options            rules.Options
 	startWithoutConfig bool
-	healthNeedsDomain  bool // the service is unhealthy until a domain is configured
+	healthNeedsDomain  bool // the service is unhealthy while xDS provides no domain
 
 	// Counts.
 	keyPrefix      string // starts the keys of rules without a policy
@@ -91,7 +91,6 @@ func ReadSettings(getenv func(string) string, stderr io.Writer) (*Settings, erro
 			WeekStart:      parseVar(e, "WEEK_RATE_LIMIT_RESET_DAY", "Thursday", "a day such as Monday", rules.ParseWeekStart),
 			SanitizeDots:   e.bool("SANITIZE_DESCRIPTOR_METRIC_DOTS", false),
 		},
-		healthNeedsDomain:   e.bool("HEALTHY_WITH_AT_LEAST_ONE_CONFIG_LOADED", false),
 		shadowMode:          e.bool("SHADOW_MODE", false),
 		quotaMode:           e.bool("QUOTA_MODE", false),
 		chargeOnlyIfAllowed: e.bool("STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT", false),
@@ -124,6 +123,8 @@ func ReadSettings(getenv func(string) string, stderr io.Writer) (*Settings, erro
 		s.source = readFileSource(e)
 	case "GRPC_XDS_SOTW":
 		s.source, s.startWithoutConfig = readXDSSource(e), force
+		// Envoy Gateway sends no domain until a limit is defined, and restarts an unhealthy service.
+		s.healthNeedsDomain = e.bool("HEALTHY_WITH_AT_LEAST_ONE_CONFIG_LOADED", false)
 	default:
 		e.failf("CONFIG_TYPE: %q is not FILE or GRPC_XDS_SOTW", kind)
 	}
@@ -170,6 +171,7 @@ func readFileSource(e *env) *rules.Files {
 		Dir:            filepath.Join(root, e.get("RUNTIME_SUBDIRECTORY"), e.text("RUNTIME_APPDIRECTORY", "config")),
 		WatchRoot:      e.bool("RUNTIME_WATCH_ROOT", true),
 		IgnoreDotFiles: e.bool("RUNTIME_IGNOREDOTFILES", false),
+		AllowEmpty:     !e.bool("HEALTHY_WITH_AT_LEAST_ONE_CONFIG_LOADED", true),
 	}
 }
 

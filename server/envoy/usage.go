@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/pipeline/adapter"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -22,6 +23,7 @@ func (s *service) takeFor(c *check) adapter.Request {
 		take.Overdraw = true
 	case s.chargeOnlyIfAllowed:
 		take.Overdraw = s.mayPassIfDenied(c) && c.isMetered()
+	case s.isDenialFree(c):
 	default:
 		take.Overdraw, take.Rejects = true, !s.mayPassIfDenied(c) && c.limit == nil
 	}
@@ -33,6 +35,16 @@ func (s *service) mayPassIfDenied(c *check) bool {
 	return s.shadowMode || c.descriptor.ShadowMode || c.descriptor.quota
 }
 
+// isDenialFree reports whether a hit that c's rule denies must leave the rule's other limits alone, so that a burst
+// can't use up a daily quota. That holds for our rule extensions, and envoyproxy/ratelimit defines the other rules.
+// An addend is exempt, because Envoy may send it after the response.
+func (s *service) isDenialFree(c *check) bool {
+	d := c.descriptor
+	isExtension := d.Policy != "" || len(d.Limits) > 1
+	isSingleHit := d.hits == 1 && !d.hasOwnAddend
+	return isExtension && isSingleHit && !d.CountDenied && !s.mayPassIfDenied(c)
+}
+
 // isMetered reports whether the cluster's last answer has shown that the key's usage is recorded.
 func (c *check) isMetered() bool { return c.Receipt != "" }
 
@@ -41,7 +53,7 @@ func (s *service) peekAtOversized(ctx context.Context, checks []*check) (err err
 	var oversized []*check
 	var peeks []adapter.Request
 	for _, c := range checks {
-		if c.Err != nil && c.limit == nil && s.mayPassIfDenied(c) {
+		if hasCode(c.Err, api.CostExceedsBurst) && c.limit == nil && s.mayPassIfDenied(c) {
 			peek := c.request(wire.Peek)
 			peek.Cost = 0
 			oversized, peeks = append(oversized, c), append(peeks, peek)

@@ -22,20 +22,21 @@ type Files struct {
 	Root, Dir      string // Dir is inside Root
 	WatchRoot      bool   // reload only when Root is replaced
 	IgnoreDotFiles bool
+	AllowEmpty     bool // a directory without files is valid
 }
 
-func (f *Files) Watch(ctx context.Context, log *slog.Logger, load Loader) {
-	loaded := f.fingerprint()
-	if _, err := os.Stat(f.Dir); errors.Is(err, fs.ErrNotExist) {
-		log.Warn("the configuration directory doesn't exist, so all requests are allowed; check RUNTIME_ROOT",
-			"dir", f.Dir)
-		_ = load(nil, nil)
-	} else {
-		_ = load(f.read()) // load reports its errors
+func (f *Files) Watch(ctx context.Context, _ *slog.Logger, load Loader) {
+	root, files := f.rootFingerprint(), f.fingerprint()
+	fingerprint, loaded := f.fingerprint, files
+	docs, err := f.read()
+	err = load(docs, err) // load reports its errors
+	// If the service starts without rules, it watches the files too, because they may be written in place.
+	if f.WatchRoot && err == nil && len(docs) > 0 {
+		fingerprint, loaded = f.rootFingerprint, root
 	}
 	last := loaded
 	for backoff.Sleep(ctx, pollInterval) == nil {
-		now := f.fingerprint()
+		now := fingerprint()
 		if now != loaded && now == last { // the writer seems to be done
 			loaded = now
 			_ = load(f.read())
@@ -44,34 +45,34 @@ func (f *Files) Watch(ctx context.Context, log *slog.Logger, load Loader) {
 	}
 }
 
-// fingerprint returns a string that changes when the files must be read again.
-func (f *Files) fingerprint() string {
-	if f.WatchRoot {
-		root := filepath.Clean(f.Root)
-		target, errLink := os.Readlink(root)
-		link, err := os.Lstat(root)
-		if err != nil || errLink != nil {
-			return fmt.Sprint(err)
-		}
-		return fmt.Sprint(target, link.ModTime())
+// rootFingerprint returns a string that changes when Root is replaced.
+func (f *Files) rootFingerprint() string {
+	root := filepath.Clean(f.Root)
+	target, errLink := os.Readlink(root)
+	link, err := os.Lstat(root)
+	if err != nil || errLink != nil {
+		return fmt.Sprint(err)
 	}
+	return fmt.Sprint(target, link.ModTime())
+}
+
+// fingerprint returns a string that changes with Root or any file.
+func (f *Files) fingerprint() string {
 	var text strings.Builder
 	err := f.walk("", func(name string, file fs.FileInfo) error {
 		fmt.Fprintln(&text, name, file.Size(), file.Mode(), file.ModTime().UnixNano())
 		return nil
 	})
 	configMap, _ := os.Readlink(filepath.Join(f.Dir, "..data"))
-	return fmt.Sprint(text.String(), configMap, err)
+	return fmt.Sprint(f.rootFingerprint(), text.String(), configMap, err)
 }
 
 // Check reads the files once. It returns the warnings, and an error if the files are invalid or missing.
 func (f *Files) Check(options Options) ([]Warning, error) {
 	docs, err := f.read()
-	if err == nil && len(docs) == 0 {
-		return nil, fmt.Errorf("%s has no files, so all requests would be allowed", f.Dir)
-	}
+	warnings, voided := Lint(docs)
 	_, invalid := Build(docs, options)
-	return Lint(docs), errors.Join(err, invalid)
+	return warnings, errors.Join(err, voided, invalid)
 }
 
 // read returns the files that it can parse, and the errors of the others.
@@ -89,7 +90,14 @@ func (f *Files) read() (docs []Document, err error) {
 		}
 		return nil
 	})
-	return docs, errors.Join(append(errs, err)...)
+	if err != nil {
+		errs = append(errs, fmt.Errorf("%w; check RUNTIME_ROOT", err))
+	}
+	if docs == nil && errs == nil && !f.AllowEmpty {
+		return nil, fmt.Errorf("%s has no files, so all requests would be allowed; "+
+			"check RUNTIME_ROOT, or set HEALTHY_WITH_AT_LEAST_ONE_CONFIG_LOADED=false", f.Dir)
+	}
+	return docs, errors.Join(errs...)
 }
 
 // walk visits the files below dir. A mounted ConfigMap consists of links into directories whose names start

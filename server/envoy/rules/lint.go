@@ -14,11 +14,13 @@ import (
 	"go.yaml.in/yaml/v3" // unlike v2, it knows the line of each node
 )
 
-// Warning is about a part of a valid file that is ignored, or that doesn't mean what it seems to.
+// Warning is about a part of a file that is ignored, or that doesn't mean what it seems to.
 type Warning struct {
 	File string
 	Line int
 	Text string
+
+	voidsLimit bool // [Lint] reports it as an error
 }
 
 func (w Warning) String() string { return fmt.Sprintf("%s:%d: %s", w.File, w.Line, w.Text) }
@@ -54,9 +56,9 @@ var contents = map[string]place{
 	"descriptors": inRule, "rate_limit": inLimit, "rate_limits": inLimit, "replaces": inReplaces,
 }
 
-// Lint returns the warnings about documents that came from [Parse]. envoyproxy/ratelimit accepts these mistakes
-// silently, so they can't be errors.
-func Lint(docs []Document) (warnings []Warning) {
+// Lint finds the mistakes that envoyproxy/ratelimit accepts silently, in documents that came from [Parse]. Those that
+// void a limit are errors. The others are warnings, so that existing files keep working.
+func Lint(docs []Document) (warnings []Warning, err error) {
 	for _, d := range docs {
 		l := linter{file: d.Name, limitNames: map[string]bool{}}
 		for _, other := range docs {
@@ -68,9 +70,15 @@ func Lint(docs []Document) (warnings []Warning) {
 		slices.SortFunc(l.warnings, func(a, b Warning) int {
 			return cmp.Or(cmp.Compare(a.Line, b.Line), cmp.Compare(a.Text, b.Text))
 		})
-		warnings = append(warnings, slices.Compact(l.warnings)...) // aliases repeat warnings
+		for _, w := range slices.Compact(l.warnings) { // aliases repeat warnings
+			if w.voidsLimit {
+				err = errors.Join(err, errors.New(w.String()))
+			} else {
+				warnings = append(warnings, w)
+			}
+		}
 	}
-	return warnings
+	return warnings, err
 }
 
 // linter collects the warnings about one file.
@@ -88,8 +96,10 @@ func (f field) isTrue() bool {
 	return f.value != nil && f.value.Decode(&b) == nil && b
 }
 
-func (l *linter) warnf(line int, format string, args ...any) {
-	l.warnings = append(l.warnings, Warning{l.file, line, fmt.Sprintf(format, args...)})
+func (l *linter) warnf(line int, format string, args ...any) { l.reportf(false, line, format, args...) }
+
+func (l *linter) reportf(voidsLimit bool, line int, format string, args ...any) {
+	l.warnings = append(l.warnings, Warning{l.file, line, fmt.Sprintf(format, args...), voidsLimit})
 }
 
 func (l *linter) addLimitNames(rules []*Rule) {
@@ -113,12 +123,13 @@ func (l *linter) checkFile(text []byte) {
 		case err != nil:
 			line := 1
 			_, _ = fmt.Sscanf(err.Error(), "yaml: line %d:", &line) // not every error has a line
-			l.warnf(line, "part of the file is not valid YAML, and may be ignored (%v)", err)
+			l.reportf(!first, line, "part of the file is not valid YAML, and may be ignored (%v)", err)
 			return
 		case first:
 			l.check(doc.Content[0], atTop)
 		case !isNull(doc.Content[0]):
-			l.warnf(doc.Line, "this document is ignored, because only the first one is read; move it to its own file")
+			l.reportf(true, doc.Line,
+				"this document is ignored, because only the first one is read; move it to its own file")
 		}
 	}
 }
@@ -136,7 +147,7 @@ func (l *linter) check(node *yaml.Node, at place) {
 		switch where := places[name]; {
 		case where == nil: // Parse rejects it
 		case !slices.Contains(where, at):
-			l.warnf(f.key.Line, "%s is ignored here; it belongs %s", name, where[0])
+			l.reportf(isLostLimit(name, at, fields), f.key.Line, "%s is ignored here; it belongs %s", name, where[0])
 		case name == "value" && (isNull(f.value) || f.value.Value == ""):
 			l.warnf(f.key.Line, "value is read as empty, so the descriptor matches every value")
 		case isNull(f.value) && name != "descriptors":
@@ -157,6 +168,27 @@ func (l *linter) check(node *yaml.Node, at place) {
 	}
 }
 
+// isLostLimit reports whether a misplaced field takes a limit with it.
+func isLostLimit(name string, at place, fields map[string]field) bool {
+	value := fields[name].value
+	switch {
+	case isNull(value), value.Anchor != "": // an anchor makes it a template for other places
+		return false
+	case name == "unit", name == "requests_per_unit":
+		return at == inRule && !hasLimit(fields)
+	}
+	return name == "descriptors" || slices.Contains(limitKeys, name)
+}
+
+var limitKeys = []string{"rate_limit", "rate_limits", "policy"}
+
+func hasLimit(rule map[string]field) bool {
+	return slices.ContainsFunc(limitKeys, func(name string) bool {
+		f, ok := rule[name]
+		return ok && !isNull(f.value)
+	})
+}
+
 // fields returns the fields of a mapping, including those that "<<" merges into it. The last one of a name wins.
 func (l *linter) fields(mapping *yaml.Node) map[string]field {
 	fields, ownLines := map[string]field{}, map[string]int{}
@@ -168,7 +200,8 @@ func (l *linter) fields(mapping *yaml.Node) map[string]field {
 		}
 		for name, f := range set {
 			if line, ok := ownLines[name]; ok && places[name] != nil {
-				l.warnf(line, "%s is overridden, because line %d sets it again", name, key.Line)
+				losesRule := name == "key" || name == "descriptors" && len(fields[name].value.Content) > 0
+				l.reportf(losesRule, line, "%s is overridden, because line %d sets it again", name, key.Line)
 			}
 			if earlier, ok := fields[name]; ok && name == "rate_limit" && !isNull(f.value) {
 				// Parse reads both into one limit.
@@ -204,10 +237,8 @@ func (l *linter) checkNumber(f field) {
 }
 
 func (l *linter) checkRule(fields map[string]field) {
-	for _, name := range []string{"rate_limit", "rate_limits", "policy"} {
-		if _, ok := fields[name]; ok {
-			return
-		}
+	if hasLimit(fields) {
+		return
 	}
 	for _, name := range []string{"shadow_mode", "quota_mode", "detailed_metric", "metadata"} {
 		if f, ok := fields[name]; ok && (f.isTrue() || len(f.value.Content) > 0) {

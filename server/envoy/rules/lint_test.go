@@ -22,8 +22,6 @@ func TestLintNamesTheLineOfEachMistake(t *testing.T) {
 			""},
 		{valid + "    name: x\n- {key: b, rate_limit: {unlimited: yes, replaces: [{name: x}, {name: other}]}}", ""},
 
-		{valid + "---\ndomain: e\n", "7: this document is ignored"},
-		{valid + "---\na: b\nc: d: e\n", "9: part of the file is not valid YAML"},
 		{valid + "  unit: hour\n", "7: unit is ignored here; it belongs inside rate_limit"},
 		{valid + "    shadow_mode: true\n", "7: shadow_mode is ignored here; it belongs in a descriptor"},
 		{valid + "shadow_mode: true\n", "7: shadow_mode is ignored here"},
@@ -34,6 +32,7 @@ func TestLintNamesTheLineOfEachMistake(t *testing.T) {
 		{valid + "    replaces: [{name: y}]\n",
 			`7: replaces has no effect, because no limit in this domain is named "y"`},
 		{valid + "  value: null\n", "7: value is read as empty"},
+		{"rate_limit: &a {unit: day, requests_per_unit: 1}\n" + rule + "  rate_limit: *a", "1: rate_limit is ignored"},
 		{limit, "5: this limit has no requests_per_unit"},
 		{limit + "    requests_per_unit: 010\n", "6: requests_per_unit: 010 is read as 8"},
 		{limit + "    requests_per_unit: 0.5\n", "6: requests_per_unit: 0.5 is read as 0"},
@@ -50,9 +49,33 @@ func TestLintNamesTheLineOfEachMistake(t *testing.T) {
 		docs := []Document{d, other}
 		_, err = Build(docs, Options{MergeDomains: true})
 		testutil.Must(t, err)
-		got := Lint(docs)
+		got, err := Lint(docs)
+		testutil.Must(t, err)
 		if len(got) != min(1, len(c.want)) || c.want != "" && !strings.HasPrefix(got[0].String(), "f.yaml:"+c.want) {
 			t.Errorf("%s\ngot %v, want %q", c.text, got, c.want)
+		}
+	}
+}
+
+func TestAMistakeThatVoidsALimitIsAnError(t *testing.T) {
+	const rule = "domain: d\ndescriptors:\n- key: k\n"
+	const valid = rule + "  rate_limit:\n    unit: day\n    requests_per_unit: 1\n"
+	for text, want := range map[string]string{
+		rule + "  unit: day\n  requests_per_unit: 1\n":                "4: unit is ignored here",
+		rule + "  rate_limit:\n  unit: day\n  requests_per_unit: 1\n": "5: unit is ignored here",
+		rule + "rate_limit: {unit: day, requests_per_unit: 1}\n":      "4: rate_limit is ignored here",
+		rule + "policy: p\n": "4: policy is ignored here",
+
+		valid + "    descriptors: [{key: b, policy: p}]\n": "7: descriptors is ignored here",
+		valid + "descriptors: [{key: b, policy: p}]\n":     "2: descriptors is overridden",
+		valid + "  key: b\n":                               "3: key is overridden",
+		valid + "---\ndomain: e\n":                         "7: this document is ignored",
+		valid + "---\na: b\nc: d: e\n":                     "9: part of the file is not valid YAML",
+	} {
+		d, err := Parse("f.yaml", []byte(text))
+		testutil.Must(t, err)
+		if _, err := Lint([]Document{d}); err == nil || !strings.HasPrefix(err.Error(), "f.yaml:"+want) {
+			t.Errorf("%s\ngot %v, want %q", text, err, want)
 		}
 	}
 }

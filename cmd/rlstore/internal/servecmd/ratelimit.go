@@ -14,7 +14,6 @@ import (
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/pipeline/adapter"
 	"github.com/rlstore/rlstore/internal/util/logqueue"
-	"github.com/rlstore/rlstore/limiter/memnode"
 	"github.com/rlstore/rlstore/observe/tracing"
 	"github.com/rlstore/rlstore/server"
 	"github.com/rlstore/rlstore/server/envoy"
@@ -121,14 +120,9 @@ func ratelimitWithNode(ctx context.Context, a *cli.App, cmd *cobra.Command, s *e
 		}
 	}
 	node, err := server.New(cfg, server.WithOverloadMonitor())
-	if alone && !cfg.IsSet("data-dir") && server.IsDataDirUnusable(err) {
-		s.Log.Warn("keeping counts in memory, so a restart loses them; set RLSTORE_ENDPOINTS or RLSTORE_DATA_DIR",
-			"reason", err)
-		store, err := memnode.NewStore()
-		if err != nil {
-			return err
-		}
-		return envoy.Run(ctx, s, store)
+	if alone && server.IsDataDirUnusable(err) {
+		return fmt.Errorf("cannot store counts; set RLSTORE_ENDPOINTS to a cluster, "+
+			"or RLSTORE_DATA_DIR to a writable directory that no other process uses: %w", err)
 	}
 	if err != nil {
 		return err
