@@ -59,6 +59,9 @@ func TestSpringWorksAsThePageSays(t *testing.T) {
 			return status == http.StatusTooManyRequests
 		})
 	})
+	step("a route without a policy", func(t *testing.T) {
+		testutil.Equal(t, "status", g.decide(t, "/typo", "k").Status, http.StatusInternalServerError)
+	})
 	step("odd keys", func(t *testing.T) {
 		long, wide := strings.Repeat("x", 2000), strings.Repeat("😀", 125)
 		for _, route := range springRoutes {
@@ -222,7 +225,7 @@ func startGateway(t *testing.T, c *cluster, otherRedis string) *gateway {
 		"-cp", compileGateway(t, dir), "gateway.Gateway",
 		"--server.address=127.0.0.1", "--server.port="+portOf(g.addr),
 		"--spring.main.cloud-platform=none", "--spring.main.banner-mode=off", "--logging.level.root=warn",
-		"--management.health.diskspace.enabled=false")
+		"--management.health.diskspace.enabled=false", "--spring.data.redis.database=1")
 	cmd.Dir = dir
 	cmd.Env = []string{"RLSTORE_TOKEN=" + c.createToken(t, "gateway", nil)}
 	running := startLogged(t, cmd)

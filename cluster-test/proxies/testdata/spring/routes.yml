@@ -9,6 +9,12 @@ spring.cloud.gateway.server.webflux.routes:
       redis-rate-limiter.replenishRate: 1
       redis-rate-limiter.burstCapacity: 7200
       redis-rate-limiter.requestedTokens: 3600
+- id: typo
+  uri: APP
+  predicates: [Path=/typo]
+  filters:
+  - name: RequestRateLimiter
+    args: {rate-limiter: "#{@policyLimiter}"}
 - id: web
   uri: APP
   predicates: [Path=/policy]
