@@ -43,6 +43,7 @@ func TestEnvoyReplicasFormACluster(t *testing.T) {
 }
 
 func TestAnEnvoyServiceRefusesToCountAloneOnKubernetes(t *testing.T) {
+	rlstoreBinary() // builds only inside the module
 	t.Chdir(t.TempDir())
 	pod, _ := startRatelimit(t, "KUBERNETES_SERVICE_HOST=10.0.0.1")
 	if pod.waitExit(t) == 0 || !strings.Contains(pod.Log.Since(0), "RLSTORE_STANDALONE") {
@@ -51,6 +52,7 @@ func TestAnEnvoyServiceRefusesToCountAloneOnKubernetes(t *testing.T) {
 }
 
 func TestASingleEnvoyServiceKeepsItsCounts(t *testing.T) {
+	rlstoreBinary() // builds only inside the module
 	t.Chdir(t.TempDir())
 	spans, env := newCollector(t)
 	n, addr := startRatelimit(t, append(env, "TRACING_ENABLED=true")...)
