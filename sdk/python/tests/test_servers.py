@@ -58,8 +58,10 @@ def test_django_admits_exactly_the_limit(client, endpoints, policy, tmp_path, co
 
 
 @pytest.mark.parametrize("command", [GUNICORN, UWSGI], ids=["gunicorn", "uwsgi"])
-def test_users_behind_a_unix_socket_have_a_bucket_each(endpoints, policy, tmp_path, command):
-    with run_server(command, tmp_path, environment(endpoints, policy(1))) as user:
+def test_users_behind_a_unix_socket_have_a_bucket_each(client, endpoints, policy, tmp_path, command):
+    p = policy(1)
+    client.set_override(p, "view", limits=[{"rate": 100, "per": "24h"}])
+    with run_server(command, tmp_path, environment(endpoints, p)) as user:
         responses = [user.get("http://site/", headers={"X-Forwarded-For": f"192.0.2.{n}"}) for n in (1, 2, 1)]
     assert [response.status_code for response in responses] == [200, 200, 429]
 
@@ -79,9 +81,9 @@ def test_only_the_first_request_of_a_worker_waits_in_an_outage(nowhere, tmp_path
 def test_a_caller_who_has_hung_up_is_neither_served_nor_billed(client, endpoints, policy, tmp_path, command):
     p = policy({"algorithm": "fixed_window", "rate": 100, "per": "month", "keep": 1})
     with run_server(command, tmp_path, environment(endpoints, p)) as user, socket.socket(socket.AF_UNIX) as caller:
-        assert user.get("http://site/").status_code == 200
+        assert user.get("http://site/", headers={"X-User": "ann"}).status_code == 200
         caller.connect(str(tmp_path / "site.sock"))
-        caller.sendall(b"GET / HTTP/1.1\r\nHost: site\r\nX-Wait-For: hung-up\r\n\r\n")
+        caller.sendall(b"GET / HTTP/1.1\r\nHost: site\r\nX-User: ann\r\nX-Wait-For: hung-up\r\n\r\n")
         caller.shutdown(socket.SHUT_WR)
         (tmp_path / "hung-up").touch()
         assert caller.recv(12, socket.MSG_WAITALL) == b"HTTP/1.1 499"

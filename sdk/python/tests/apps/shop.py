@@ -27,9 +27,10 @@ def home(request):
     return HttpResponse("hello")
 
 
-def no_key(environ):
+def user(environ):
     while not os.path.exists(environ.get("HTTP_X_WAIT_FOR", ".")):
         time.sleep(0.01)
+    return environ.get("HTTP_X_USER")
 
 
 urlpatterns = [path("", home)]
@@ -39,4 +40,4 @@ settings.configure(
     ALLOWED_HOSTS=["*"],
     DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}},
 )
-application = RateLimitMiddleware(get_wsgi_application(), client, POLICY, key=no_key)
+application = RateLimitMiddleware(get_wsgi_application(), client, POLICY, key=user)
