@@ -7,7 +7,6 @@ import { rateLimit } from "rlstore/express";
 const client = new Client({
   endpoints: (process.env.RLSTORE_ENDPOINTS ?? "http://127.0.0.1:8101").split(","),
   token: process.env.RLSTORE_TOKEN,
-  onUnavailable: "policy",
 });
 
 const user = (request) => request.get("X-User");

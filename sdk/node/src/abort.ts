@@ -21,3 +21,23 @@ export function unlessAborted<T>(signal: AbortSignal | undefined, call: (keep: (
     void call(keep).then(resolve, reject).finally(keep);
   });
 }
+
+/** The names and codes of the errors that interrupt a response when its caller disconnects. */
+const HANG_UPS = new Set<unknown>([
+  "AbortError",
+  "APIUserAbortError", // the SDKs of OpenAI and Anthropic
+  "ResponseAborted", // Next.js
+  "ERR_CANCELED", // axios
+  "ERR_INVALID_STATE", // a write to a canceled web stream
+  "ERR_STREAM_DESTROYED",
+  "ERR_STREAM_PREMATURE_CLOSE",
+  "ERR_STREAM_UNABLE_TO_PIPE",
+]);
+
+/** Reports whether work has failed because its caller left. A timeout is the server's failure, so it doesn't count. */
+export function isHangUp(error: unknown, signal?: AbortSignal): boolean {
+  const causes = [error, (error as Error | undefined)?.cause, signal?.reason] as (NodeJS.ErrnoException | undefined)[];
+  const names = causes.flatMap((cause) => [cause?.name, cause?.constructor?.name, cause?.code]);
+  if (names.includes("TimeoutError")) return false;
+  return Boolean(signal?.aborted) || names.some((name) => HANG_UPS.has(name));
+}

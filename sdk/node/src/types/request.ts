@@ -125,6 +125,8 @@ function budgetsOf(also?: readonly Budget[]): Budget[] | undefined {
   check(Array.isArray(also) && also.length <= MAX_ALSO, `also must be a list of up to ${MAX_ALSO} budgets`);
   const budgets = Array.from(also, (each, i) => {
     check(isText(each?.policy) && isText(each.key), `also[${i}] needs a policy and a key, each of 1 to 512 bytes`);
+    const ignored = ["cost", "costs", "anonymous"].find((name) => Reflect.get(each, name) !== undefined);
+    check(!ignored, `also[${i}] can't have its own ${ignored}; set it in the call's options, or use an atomic batch`);
     return { policy: each.policy, key: each.key };
   });
   return budgets.length > 0 ? budgets : undefined;
