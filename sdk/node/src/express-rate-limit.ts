@@ -5,6 +5,7 @@ import type { ClientRateLimitInfo, Options, Store } from "express-rate-limit";
 import type { Client, ResetOptions } from "./client.js";
 import { setHeaders } from "./middleware/headers.js";
 import { addressKey, toKey } from "./middleware/keys.js";
+import { checkProxies, ipOf } from "./middleware/node-request.js";
 import { performance } from "./timers.js";
 import type { Decision, LimitState, State } from "./types/decision.js";
 import { refundsOf, type Take, wasCharged } from "./types/refunds.js";
@@ -12,7 +13,7 @@ import type { KeyOptions } from "./types/request.js";
 
 /**
  * Returns express-rate-limit options that use rlstore as the store: `rateLimit(withPolicy(client, "api"))`. The limit
- * then comes from the policy, and the `limit` and `windowMs` options are ignored.
+ * then comes from the policy, so the `limit`, `max` and `windowMs` options are errors.
  *
  * It returns options rather than just a store because express-rate-limit would otherwise put `limit` and `windowMs` in
  * the headers, and `skipFailedRequests` would refund denied requests, which were never charged. The returned store
@@ -24,18 +25,32 @@ export function withPolicy(
   options: Partial<Options> & ResetOptions = {},
 ): Partial<Options> {
   const { anonymous, keepUsage, ...wanted } = options;
+  const ignored = (["limit", "max", "windowMs"] as const).find((name) => wanted[name] !== undefined);
+  if (ignored) throw limitInCode(policy, ignored);
   const store = new PolicyStore(client, policy, { anonymous, keepUsage }, wanted);
   const overrides: Partial<Options> = {
     store,
-    limit: (request, response) => store.limit(request, response),
+    limit: store.limit,
     legacyHeaders: false,
     standardHeaders: false,
     skipFailedRequests: false,
     skipSuccessfulRequests: false,
   };
   // The store finds the network itself, because early releases of express-rate-limit 8 put all of ::ffff:0:0/96 in one.
-  if (usesOurNetworks(wanted)) overrides.ipv6Subnet = false;
+  if (usesOurNetworks(wanted)) overrides.keyGenerator = (request) => String(ipOf(request));
+  if (wanted.keyGenerator) return { ...wanted, ...overrides };
+  // Only `skip` receives the request before the take, also if `ipv6Subnet` needs the original key generator.
+  overrides.skip = async (request, response) => {
+    if (await wanted.skip?.(request, response)) return true;
+    checkProxies(request, request.ip);
+    if (usesOurNetworks(wanted) || request.ip === ipOf(request)) return false;
+    throw new TypeError('with ipv6Subnet on a Unix socket, all users would share a bucket; set "trust proxy" to 1');
+  };
   return { ...wanted, ...overrides };
+}
+
+function limitInCode(policy: string, option: string): TypeError {
+  return new TypeError(`the limit comes from the policy ${JSON.stringify(policy)}; set it there, and remove ${option}`);
 }
 
 const usesOurNetworks = (options: Partial<Options>) => !options.keyGenerator && options.ipv6Subnet === undefined;
@@ -47,6 +62,7 @@ class PolicyStore implements Store {
   readonly #options: KeyOptions;
   readonly #keepUsage?: boolean;
   readonly #wanted: Partial<Options>;
+  #isLimitReplaced = false; // as in { ...withPolicy(client, "api"), limit: 1000 }, which would let denials pass
   #current!: Take; // of the request that express-rate-limit is handling right now
 
   constructor(client: Client, policy: string, { keepUsage, ...options }: ResetOptions, wanted: Partial<Options>) {
@@ -57,7 +73,13 @@ class PolicyStore implements Store {
     this.#wanted = wanted;
   }
 
+  /** express-rate-limit only logs what this throws, so the requests fail instead. */
+  init(options: Options): void {
+    this.#isLimitReplaced = options.limit !== this.limit;
+  }
+
   async increment(given: unknown): Promise<ClientRateLimitInfo> {
+    if (this.#isLimitReplaced) throw limitInCode(this.prefix, "limit");
     const key = this.#keyOf(given);
     const since = performance.now();
     const decision = await this.#client.take(this.prefix, key, { ...this.#options, headers: true });
@@ -75,7 +97,7 @@ class PolicyStore implements Store {
   }
 
   /** Returns the limit of the current request, and prepares its response. */
-  limit(request: Request, response: Response): number {
+  readonly limit = (request: Request, response: Response): number => {
     const take = this.#current;
     const { decision } = take;
     const headers = headersOf(decision, this.#wanted);
@@ -85,7 +107,7 @@ class PolicyStore implements Store {
       finished(response, () => void this.#refundIfSkipped(take, request, response).catch(this.#client.onError));
     }
     return limitOf(decision);
-  }
+  };
 
   async get(key: unknown): Promise<ClientRateLimitInfo> {
     const state = await this.#client.peek(this.prefix, this.#keyOf(key), this.#options);

@@ -2,7 +2,7 @@ import type { NextFunction, Request, Response } from "express";
 import type { Client } from "./client.js";
 import { Limiter, type MiddlewareOptions } from "./middleware/chain.js";
 import { admit, setResponseHeaders } from "./middleware/node-http.js";
-import { ipOf } from "./middleware/proxy-warning.js";
+import { ipOf } from "./middleware/node-request.js";
 import type { Decision } from "./types/decision.js";
 
 // eslint-disable-next-line @typescript-eslint/no-explicit-any -- with unknown, a RequestHandler is no Middleware

@@ -2,7 +2,7 @@ import type { FastifyReply, FastifyRequest } from "fastify";
 import type { Client } from "./client.js";
 import { Limiter, type MiddlewareOptions } from "./middleware/chain.js";
 import { admit } from "./middleware/node-http.js";
-import { ipOf } from "./middleware/proxy-warning.js";
+import { ipOf } from "./middleware/node-request.js";
 import type { Decision } from "./types/decision.js";
 
 type Args = [request: FastifyRequest, reply: FastifyReply];

@@ -2,7 +2,7 @@ import { type CanActivate, type ExecutionContext, HttpException } from "@nestjs/
 import type { Client } from "./client.js";
 import { Limiter, type MiddlewareOptions } from "./middleware/chain.js";
 import { admit, type AnyResponse, setResponseHeaders } from "./middleware/node-http.js";
-import { ipOf } from "./middleware/proxy-warning.js";
+import { ipOf } from "./middleware/node-request.js";
 import type { Decision } from "./types/decision.js";
 
 // eslint-disable-next-line @typescript-eslint/no-explicit-any -- as in NestJS, they depend on the platform

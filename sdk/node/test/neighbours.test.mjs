@@ -28,13 +28,6 @@ test("clientAddress believes only trusted proxies", () => {
   for (const network of ["loopback", "10.0.0.0/"]) assert.throws(() => clientAddress("", "", network), /a network/);
 });
 
-test("a list in place of an address causes one warning", async (t) => {
-  const warn = t.mock.method(process, "emitWarning", () => {});
-  const handler = forFetch(node.client, { policy: "api", address: () => "192.0.2.1, 10.0.0.1" }, () => new Response());
-  for (let i = 0; i < 2; i++) await handler(new Request("http://localhost"));
-  assert.deepEqual(warn.mock.calls.map((call) => /not one IP.*clientAddress/.test(call.arguments[0])), [true]);
-});
-
 test("refundIf sees the status that Next.js makes of an exception", async (t) => {
   for (const [thrown, status] of [
     [{ digest: "NEXT_REDIRECT;replace;/a;308;" }, 308],

@@ -22,20 +22,12 @@ const node = await startNode();
 after(() => node.stop());
 await node.send("PUT", "/v1/policies/api", { limits: [{ rate: 3, per: "24h" }] });
 
-const ok = () => ({ status: 200, body: "hello" });
 const allowAll = { take: async () => ({ allowed: true, headers: {} }) };
 
 function newLimit(refundIf) {
   const key = randomUUID();
   return { policy: "api", key: () => key, refundIf };
 }
-
-function countWarnings(t, code, text) {
-  const { mock } = t.mock.method(process, "emitWarning", () => {});
-  return () => mock.calls.filter(({ arguments: [message, about] }) => about.code === code && text.test(message)).length;
-}
-
-const proxyWarnings = (t) => countWarnings(t, "untrusted-proxy", /such as "10\.0\.0\.0\/8"/);
 
 for (const [name, framework] of Object.entries(frameworks)) {
   test(`${name}: only wrong passwords count, however the login responds`, async (t) => {
@@ -52,17 +44,6 @@ for (const [name, framework] of Object.entries(frameworks)) {
       }
       assert.deepEqual(got, [...Array(5).fill(status), 429]);
     }
-  });
-
-  test(`${name}: keying by a proxy causes one warning`, async (t) => {
-    const warnings = proxyWarnings(t);
-    const app = await serve(t, await framework.build(allowAll, [{ policy: "api", key: header("user") }], ok));
-    await app.get();
-    await app.get({ "X-Forwarded-For": "192.0.2.7", user: "ann" });
-    await app.get({ "X-Forwarded-For": "192.0.2.7, 127.0.0.1" });
-    assert.equal(warnings(), 0);
-    for (let i = 0; i < 2; i++) await app.get({ "X-Forwarded-For": "192.0.2.7" });
-    assert.equal(warnings(), 1);
   });
 }
 
@@ -144,75 +125,6 @@ for (const [name, build] of Object.entries(withOuterMiddleware)) {
     });
   }
 }
-
-test("only the key of a private or loopback peer causes the warning", async (t) => {
-  const warnings = proxyWarnings(t);
-  for (const [want, peer, key] of [
-    [1, "172.31.0.1"],
-    [1, "::1"],
-    [1, "::6"],
-    [1, "::6", "::6"],
-    [1, "fd00::1"],
-    [1, "::ffff:10.0.0.1", "::ffff:10.0.0.1"],
-    [0, "172.32.0.1"],
-    [0, "2001:db8::1"],
-    [0, "10.0.0.1", "10.0.0.2"],
-  ]) {
-    const before = warnings();
-    const handler = forFetch(allowAll, { policy: "api", address: () => peer, key: () => key }, () => new Response());
-    await handler(new Request("http://localhost", { headers: { "X-Forwarded-For": "192.0.2.7" } }));
-    assert.equal(warnings() - before, want, peer);
-  }
-});
-
-const trusting = {
-  express: (trust, client, limit) =>
-    express().set("trust proxy", trust).use(forExpress(client, limit), (request, response) => response.end()),
-  async fastify(trustProxy, client, limit) {
-    const app = Fastify({ trustProxy }).addHook("onRequest", forFastify(client, limit)).get("/", () => "hello");
-    return (await app.ready()).routing;
-  },
-};
-
-for (const [name, build] of Object.entries(trusting)) {
-  test(`${name}: trusting every proxy causes one warning if the key is the address`, async (t) => {
-    const warnings = countWarnings(t, "permissive-trust-proxy", /such as "10\.0\.0\.0\/8"/);
-    for (const [want, charged, trust, key] of [
-      [1, "203.0.113.9", true],
-      [1, "203.0.113.9", true, (request) => request.ip],
-      [1, "203.0.113.9", () => true],
-      [0, "ann", true, () => "ann"],
-      [0, "203.0.113.9", "127.0.0.0/8"],
-      [0, "203.0.113.9", (address, hop) => hop < 3],
-      [0, "203.0.113.9", (address) => address === "127.0.0.1" || assert.fail("an unknown proxy")],
-      [0, "127.0.0.1", false],
-    ]) {
-      const before = warnings();
-      const client = { take: t.mock.fn(allowAll.take) };
-      const app = await serve(t, await build(trust, client, { policy: "api", key }));
-      for (let i = 0; i < 2; i++) assert.equal((await app.get({ "X-Forwarded-For": "203.0.113.9" })).status, 200);
-      assert.equal(warnings() - before, want, String(trust));
-      assert.deepEqual(client.take.mock.calls.map((call) => call.arguments[1]), [charged, charged]);
-    }
-  });
-}
-
-test("a refundIf that expects a request and a response causes one warning", (t) => {
-  const warnings = countWarnings(t, "refund-if-arguments", /\(status\) => status < 400/);
-  for (const [want, refundIf] of [
-    [1, (req, res) => res.statusCode < 400],
-    [1, async (_, reply) => reply.statusCode < 400],
-    [1, function wasSuccessful(request, out) { return out.statusCode < 400; }],
-    [0, (status, req) => req.res.statusCode >= 500],
-    [0, (requestStatus) => requestStatus >= 500],
-    [0, status => Math.max(status, 0) >= 500],
-    [0, undefined],
-  ]) {
-    const before = warnings();
-    forExpress(allowAll, { policy: "api", refundIf });
-    assert.equal(warnings() - before, want, String(refundIf));
-  }
-});
 
 test("a client among the options is an error that shows the right call", () => {
   const options = { client: allowAll, policy: "api", key: () => "k" };

@@ -2,14 +2,14 @@ import { inspect } from "node:util";
 import { NotAppliedError, reworded, RlstoreError } from "../errors.js";
 import { performance } from "../timers.js";
 import type { Hold } from "../transport/hold.js";
-import type { Decision } from "../types/decision.js";
+import { type Decision, wireOf } from "../types/decision.js";
 import { optionChecker, warnOnce } from "../types/options.js";
-import type { Take } from "../types/refunds.js";
+import { type Take, wasCharged } from "../types/refunds.js";
 import { check, checkPolicy, isCount } from "../types/request.js";
 import { Charge, keepOpen, waitForReturns, type Store } from "./charge.js";
 import { HeaderReport, type HeaderValues } from "./headers.js";
-import { type Id, idToKey, isValidKey, toAddressKey } from "./keys.js";
-import { ForgeryWarning, type ForwardedFor, ipOf, ProxyWarning } from "./proxy-warning.js";
+import { type Connection, hasLostPeer, type Id, idToKey, isValidKey, toAddressKey } from "./keys.js";
+import { checkProxies, ipOf, type NodeRequest, SetupError, watchBody } from "./node-request.js";
 
 export type Getter<Args extends unknown[], T> = (...args: Args) => T | Promise<T>;
 
@@ -98,7 +98,7 @@ const DENIED = rejection(429, "Quota exceeded", {}, "https://iana.org/assignment
 const UNKNOWN_SENDER = "unknown"; // the key of all requests that have neither a key nor an address
 
 const OPTIONS = ["policy", "key", "cost", "also", "priority", "skip", "refundIf", "permit", "onDenied"];
-const warnUnknown = optionChecker("rateLimit", OPTIONS);
+const checkOptions = optionChecker("rateLimit", OPTIONS);
 
 /** A key or cost that the request's sender may have chosen. All other invalid input is the programmer's mistake. */
 class SendersError extends NotAppliedError {}
@@ -119,47 +119,50 @@ export class Limiter<Args extends unknown[]> {
   readonly #options: MiddlewareOptions<Args>;
   readonly #address?: Getter<Args, string | null | undefined>;
   readonly #warn = warnOnce("unknown-sender");
-  readonly #proxyWarning = new ProxyWarning();
-  readonly #forgeryWarning?: ForgeryWarning; // only if the framework determines the address
+  readonly #hasNodeRequests: boolean; // then the framework determines the address and parses the body
 
   /** Without `address`, a request needs a key. */
   constructor(client: Store, options: MiddlewareOptions<Args>, address?: Getter<Args, string | null | undefined>) {
-    warnUnknown(options);
     requirePolicy(options);
-    warnIfExpectsResponse(options.refundIf);
+    checkOptions(options);
+    checkRefundIf(options.refundIf);
     this.#client = client;
     this.#options = { ...options };
     this.#address = address;
-    if (Object.is(address, ipOf)) this.#forgeryWarning = new ForgeryWarning();
+    this.#hasNodeRequests = Object.is(address, ipOf);
   }
 
   /** Unless the request passes, this gives back its earlier charges. It throws if a function of the options does. */
-  decide(stack: Stack, args: Args, forwardedFor: ForwardedFor): Promise<Verdict> {
+  decide(stack: Stack, args: Args, socket?: Connection): Promise<Verdict> {
     return keepOpen(this.#client, async () => {
       try {
-        const verdict = await this.#decide(stack, args, forwardedFor);
+        const verdict = await this.#decide(stack, args, socket);
         if (verdict.rejection) await stack.giveBack();
         return verdict;
       } catch (error) {
         await stack.giveBack();
-        throw error;
+        if (!(error instanceof SetupError)) throw error;
+        this.#client.onError?.(error);
+        return { rejection: MISCONFIGURED };
       }
     });
   }
 
-  async #decide(stack: Stack, args: Args, forwardedFor: ForwardedFor): Promise<Verdict> {
+  async #decide(stack: Stack, args: Args, socket?: Connection): Promise<Verdict> {
     const { policy, key, cost = 1, also, priority, skip, refundIf } = this.#options;
     const address = (async () => this.#address?.(...args))(); // first, because a hang-up erases it
     address.catch(() => {}); // it matters only to a request without a key
+    const isPeerLost = hasLostPeer(socket ?? undefined);
     if (await skip?.(...args)) return {};
-    const tokens = typeof cost === "function" ? await cost(...args) : cost;
+    const tokens = typeof cost === "function" ? await this.#call("cost", cost, args) : cost;
     if (tokens === 0) return {};
-    const identity = await key?.(...args);
+    const identity = key && (await this.#call("key", key, args));
     const anonymous = isMissing(identity);
     if (anonymous && !this.#address) return { rejection: UNIDENTIFIED };
     const lacksAddress = anonymous && !(await address);
     const evadesLimit = () => lacksAddress && stack.hasLeft(); // a reset erases the address before Node.js reports it
     if (evadesLimit()) return { rejection: LEFT };
+    if (anonymous && this.#hasNodeRequests) checkProxies(args[0] as NodeRequest, await address);
     const wish = {
       id: anonymous ? this.#senderAt(await address) : identity,
       anonymous,
@@ -168,16 +171,18 @@ export class Limiter<Args extends unknown[]> {
       also: typeof also === "function" ? await also(...args) : also,
       priority: typeof priority === "function" ? await priority(...args) : priority,
     };
-    if (this.#proxyWarning.concerns(wish.id)) {
-      this.#proxyWarning.check(wish.id, await address.catch(() => undefined), forwardedFor);
-    }
-    this.#forgeryWarning?.check(wish.id, args[0] as object);
+    // Without the peer's address, nothing shows that a forwarded address came from a trusted proxy.
+    if (isPeerLost && typeof wish.id === "string" && toAddressKey(wish.id)) return { rejection: LEFT };
     try {
       const { take, hold } = await this.#take(wish);
-      stack.headers.add(take.policy, take.decision);
-      if (!take.decision.allowed) return { rejection: { ...DENIED, denial: take.decision } };
+      if (!take.decision.allowed) {
+        stack.headers.add(take.policy, take.decision);
+        return { rejection: { ...DENIED, denial: take.decision } };
+      }
       const charge = new Charge(this.#client, take, hold, refundIf && ((status) => refundIf(status, args[0])));
       stack.charges.push(charge);
+      if (key && anonymous) await this.#checkFallback(take, charge);
+      stack.headers.add(take.policy, take.decision);
       return stack.isAbandoned || evadesLimit() ? { rejection: LEFT } : { charge };
     } catch (error) {
       if (!(error instanceof RlstoreError)) throw error;
@@ -187,13 +192,34 @@ export class Limiter<Args extends unknown[]> {
     }
   }
 
+  /** Calls an option's function, and fails if its result rests on a body that hasn't been parsed yet. */
+  async #call<T>(name: "key" | "cost", option: Getter<Args, T>, args: Args): Promise<T> {
+    const body = this.#hasNodeRequests ? watchBody(args[0] as NodeRequest) : undefined;
+    if (!body) return option(...args);
+    const value = await (async () => option(...args))().finally(body.stop);
+    // A key function may look for a token in the body, and then find it in a header.
+    const hasKey = name === "key" && !isMissing(value) && !idToKey(value)?.includes("undefined");
+    if (!body.wasRead || hasKey) return value;
+    const advice = "register the limit as a preHandler in Fastify, or after the body parser in Express";
+    throw new SetupError("unparsed-body", `the ${name} function reads request.body before it is parsed; ${advice}`);
+  }
+
+  /** Throws if the address that replaced a missing key was billed, as happens if the key function runs too early. */
+  async #checkFallback({ policy, key, decision }: Take, charge: Charge): Promise<void> {
+    const wire = wireOf(decision);
+    const own = wire?.budgets?.[0] ?? wire;
+    if (!own || own.policy?.endsWith(":anonymous") || !wasCharged(decision)) return;
+    if (!decision.receipt && !charge.hasPermit) return;
+    await this.#client.internal?.checkFallback?.(policy, key, own.policy_revision);
+  }
+
   async #take({ policy, id, anonymous, cost, also, priority }: Wish): Promise<{ take: Take; hold?: Hold }> {
     checkPolicy(policy);
     const key = keyOf(id);
     const mayBeSenders = typeof cost === "number" && typeof this.#options.cost === "function";
     if (mayBeSenders && !isCount(cost, 1)) throw new SendersError("invalid-request", `the cost ${cost} is invalid`);
     check(also === undefined || Array.isArray(also), "also must be a list of budgets");
-    const budgets = also?.map((each) => ({ policy: each?.policy, key: keyOf(each?.key) }));
+    const budgets = also?.map((each) => ({ ...each, key: keyOf(each?.key) }));
     const options = { cost, anonymous, also: budgets, priority, headers: true };
     await waitForReturns({ policy, key }, options);
     const since = performance.now();
@@ -210,10 +236,9 @@ export class Limiter<Args extends unknown[]> {
   #senderAt(address: string | null | undefined): string {
     const key = toAddressKey(address);
     if (key) return key;
-    const [problem, advice] = address
-      ? ["its address is not one IP address", "read X-Forwarded-For with clientAddress"]
-      : ["no IP address", "behind a proxy, configure the framework to trust it, or pass it to clientAddress"];
-    this.#warn(`a request has no key and ${problem}, so such requests share the key "${UNKNOWN_SENDER}"; ${advice}`);
+    const advice = "read X-Forwarded-For with clientAddress (see docs/client-ip.md)";
+    if (address?.includes(",")) throw new SetupError("address-list", `the address function returns a list; ${advice}`);
+    this.#warn(`requests with neither a key nor an IP address share the key "${UNKNOWN_SENDER}"; ${advice}`);
     return UNKNOWN_SENDER;
   }
 }
@@ -223,16 +248,20 @@ export function requirePolicy(options?: { policy?: unknown }): void {
   throw new TypeError('the middleware needs a policy in its second argument: rateLimit(client, { policy: "api" })');
 }
 
-/** Matches the source of a function whose parameters are named as in `(req, res)`. */
-const REQUEST_AND_RESPONSE = /^[^(=]*\(\s*(?:req|request|\w+\s*,\s*(?:res|response|reply))\b/;
+/** These match the source of a function that expects a request first, or a response in either place. */
+const WRONG_PARAMETERS = [
+  /^(?:[^(=]*\(|async)?\s*(?:req|request|res|response|reply)\s*[,)=]/,
+  /^[^(=]*\(\s*(?!status|code)\w+\s*,\s*(?:res|response|reply)\b/,
+  /^[^(=]*\(\s*\w+\s*,\s*(?:\{\s*statusCode\b|(\w+)\b.*[^.\w]\1\??\.statusCode\b)/s,
+];
 
 /** In Express, a request's `statusCode` is null, so `res.statusCode < 400` would refund everything. */
-function warnIfExpectsResponse(refundIf: unknown): void {
-  if (!REQUEST_AND_RESPONSE.test(String(refundIf))) return;
-  const message =
-    "refundIf receives (status, request), not (req, res), so it may refund every request or none; " +
-    "write refundIf: (status) => status < 400, or for a login, read a flag that the handler sets on the request";
-  process.emitWarning(message, { type: "RlstoreWarning", code: "refund-if-arguments" });
+function checkRefundIf(refundIf: unknown): void {
+  if (!WRONG_PARAMETERS.some((pattern) => pattern.test(String(refundIf)))) return;
+  throw new TypeError(
+    "refundIf receives (status, request), not (req, res); " +
+    "write refundIf: (status) => status < 400, or for a login, read a flag that the handler sets on the request",
+  );
 }
 
 /** 0 is an id, and NaN must not fall back to the address. */
@@ -252,7 +281,7 @@ function keyOf(id: unknown): string {
 }
 
 function rejectionFor(error: RlstoreError): Rejection {
-  if (error instanceof SendersError || error.code === "cost-exceeds-burst") return INVALID;
+  if (error instanceof SendersError || ["cost-exceeds-burst", "key-required"].includes(error.code)) return INVALID;
   return error.retryable || error.code === "closed" ? UNAVAILABLE : MISCONFIGURED;
 }
 

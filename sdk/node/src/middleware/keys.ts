@@ -1,17 +1,22 @@
 import { isUtf8 } from "node:buffer";
 import { createHash } from "node:crypto";
-import { BlockList, isIP, isIPv4, isIPv6 } from "node:net";
+import { BlockList, isIP, isIPv4, isIPv6, type Server, type Socket } from "node:net";
 import { inspect } from "node:util";
 
 /**
  * Derives a key from a secret, such as an API key, so that the secret is never sent to the cluster. It returns the
- * first 32 hex digits of the SHA-256 hash, as the Go client and `/v1/check` do. A missing or empty secret is returned
- * unchanged.
+ * first 32 hex digits of the SHA-256 hash, as the Go client and `/v1/check` do. All spellings of a leading `Bearer ` or
+ * `Basic ` give the same key. A missing or empty secret is returned unchanged.
  */
 export function hashed(secret: string): string;
 export function hashed(secret: string | null | undefined): string | null | undefined;
 export function hashed(secret: string | null | undefined): string | null | undefined {
-  return secret && createHash("sha256").update(secret).digest("hex").slice(0, 32);
+  return secret && createHash("sha256").update(withUsualScheme(secret)).digest("hex").slice(0, 32);
+}
+
+function withUsualScheme(secret: string): string {
+  if (typeof secret !== "string") return secret; // JavaScript callers may pass bytes
+  return secret.replace(/^bearer[ \t]+/i, "Bearer ").replace(/^basic[ \t]+/i, "Basic ");
 }
 
 /**
@@ -34,15 +39,20 @@ export function addressKey(address: string | null | undefined): string | undefin
  * Returns the {@link addressKey} of a caller who may be behind proxies. It reads `X-Forwarded-For` from right to left,
  * and stops at the first address that is not a trusted proxy, because callers can forge the rest.
  *
- * @param peer The connection's address. If it isn't an IP address, the peer counts as a trusted proxy.
+ * @param peer The request's socket, or else its peer's address. A Unix socket, or an address that isn't an IP address,
+ * counts as a trusted proxy. Prefer the socket, because a TCP peer's address also disappears when it disconnects.
  * @param trusted The networks of your proxies, such as `["10.0.0.0/8"]`. Without a peer, the header counts only if you
  * pass this; `[]` then stands for a single proxy.
  */
 export function clientAddress(
-  peer: string | null | undefined,
+  peer: Connection | string | null | undefined,
   forwardedFor: string | readonly string[] | null | undefined,
   trusted?: string | readonly string[],
 ): string | undefined {
+  if (peer && typeof peer === "object") {
+    const address = isUnixSocket(peer) ? "" : peer.remoteAddress;
+    return address === undefined ? undefined : clientAddress(address, forwardedFor, trusted);
+  }
   if (typeof peer !== "string" && !trusted) return undefined;
   const proxies = new BlockList();
   for (const network of [trusted ?? []].flat()) {
@@ -58,6 +68,20 @@ export function clientAddress(
     address = hop;
   }
   return addressKey(address);
+}
+
+export type Connection = Partial<Pick<Socket, "remoteAddress" | "localPort" | "destroyed">> & { server?: Server };
+
+/** A server on a Unix socket has a path as its address, or none if it has inherited the socket, as from systemd. */
+export function isUnixSocket({ server, remoteAddress }: Connection = {}): boolean {
+  if (remoteAddress || !server?.address) return false;
+  const address = server.address();
+  return typeof address === "string" || (address === null && server.listening);
+}
+
+/** Reports whether a TCP peer has disconnected before its address was read. After a reset, only the port remains. */
+export function hasLostPeer(socket: Connection = {}): boolean {
+  return !socket.remoteAddress && !isUnixSocket(socket) && Boolean(socket.destroyed || socket.localPort);
 }
 
 /** Like {@link addressKey}, but also accepts the IPv6 network that {@link clientAddress} returns. */

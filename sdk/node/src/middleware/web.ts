@@ -9,6 +9,7 @@ import {
 } from "./chain.js";
 import { type Charge, waitAtMost, type Store } from "./charge.js";
 import { setHeaders } from "./headers.js";
+import type { NodeRequest } from "./node-request.js";
 
 export interface WebOptions<Args extends unknown[]> extends MiddlewareOptions<Args> {
   /**
@@ -61,8 +62,9 @@ export class Wrapper<Args extends [object, ...unknown[]]> {
   }
 
   async #serve(stack: Stack, request: Request, args: Args, handler: Handler): Promise<Answer> {
-    const forwardedFor = () => request.headers?.get?.("X-Forwarded-For"); // a mock may have no headers
-    const { charge, rejection } = await this.#limiter.decide(stack, args, forwardedFor).catch((error: unknown) => {
+    const bindings = (Reflect.get(args[0], "env") ?? args[1]) as { incoming?: NodeRequest } | undefined;
+    const socket = bindings?.incoming?.socket; // only with Hono's server for Node.js
+    const { charge, rejection } = await this.#limiter.decide(stack, args, socket).catch((error: unknown) => {
       stack.refusedWith = 500;
       throw error;
     });

@@ -1,0 +1,102 @@
+// The address and body of a request in Express or Fastify, both of which depend on how the application is set up.
+import type { IncomingHttpHeaders } from "node:http";
+import { NotAppliedError } from "../errors.js";
+import { addressKey, type Connection, isUnixSocket } from "./keys.js";
+
+/** A mock may lack any of these. */
+export interface NodeRequest {
+  ip?: string;
+  method?: string;
+  headers?: IncomingHttpHeaders;
+  socket?: Connection;
+  body?: unknown;
+  /** Only in Fastify. */
+  is404?: boolean;
+}
+
+/** A mistake in the application's setup that only a request can reveal. It fails just that request. */
+export class SetupError extends NotAppliedError {}
+
+/** Matches the keys of loopback and private addresses (RFC 1918 and RFC 4193). Istio's ::6 is in ::/64. */
+const INTERNAL = /^(?:10|127|192\.168|172\.(?:1[6-9]|2\d|3[01]))\.|^f[cd][\da-f]{2}:|^::\/64$/;
+
+const TRUST_ADVICE =
+  `set "trust proxy" in Express or trustProxy in Fastify to your proxies' network, such as "10.0.0.0/8" ` +
+  "(see docs/client-ip.md)";
+
+function hopsOf(request: NodeRequest): string[] {
+  return String(request.headers?.["x-forwarded-for"] ?? "").split(",").map((hop) => hop.trim()).filter(Boolean);
+}
+
+/** Returns a request's address according to the framework's trusted proxies. A Unix socket's peer is one more. */
+export function ipOf(request: NodeRequest): string | undefined {
+  const { ip } = request;
+  if (ip || !isUnixSocket(request.socket)) return ip;
+  const hops = hopsOf(request);
+  const peer = hops.pop();
+  return peer && (ipIfSentBy(request, peer, hops) ?? peer);
+}
+
+/** Throws if the proxy settings make `address`, the result of {@link ipOf}, useless as a key. */
+export function checkProxies(request: NodeRequest, address: string | null | undefined): void {
+  const hops = hopsOf(request);
+  if (hops.length === 0) return;
+  if (trustsEveryone(request)) {
+    const problem = "the application trusts every proxy, so anyone can bypass a limit by forging X-Forwarded-For";
+    throw new SetupError("permissive-trust-proxy", `${problem}; ${TRUST_ADVICE}`);
+  }
+  const key = addressKey(address) ?? "";
+  if (!INTERNAL.test(key) || hops.some((hop) => addressKey(hop) === key)) return;
+  const problem = `requests with X-Forwarded-For would all share the bucket of the proxy's address ${key}`;
+  throw new SetupError("untrusted-proxy", `${problem}; ${TRUST_ADVICE}`);
+}
+
+const selective = new WeakSet<object>(); // the applications that distrust some proxies, by their requests' prototype
+
+function trustsEveryone(request: NodeRequest): boolean {
+  const application = (Object.getPrototypeOf(request) as object | null) ?? request;
+  if (selective.has(application)) return false;
+  const forged = "192.0.2.251";
+  const stranger = "198.51.100.1";
+  const hops = [forged, ...Array<string>(10).fill(stranger)]; // more than any real count of trusted hops
+  if (ipIfSentBy(request, stranger, hops) === forged) return true;
+  selective.add(application);
+  return false;
+}
+
+/** Fastify doesn't expose its trusted proxies, so this reads the `ip` of a stand-in request. */
+function ipIfSentBy(request: NodeRequest, peer: string, hops: string[]): string | undefined {
+  const raw = { headers: { "x-forwarded-for": hops.join() }, socket: { remoteAddress: peer } };
+  try {
+    return (Object.create(request, Object.getOwnPropertyDescriptors({ ...raw, raw })) as NodeRequest).ip;
+  } catch {
+    return undefined; // the application's own getter or trust function needs a real request
+  }
+}
+
+/** Express's parsers always create `body`. In Fastify it always exists, and parsing JSON or a form defines it. */
+function awaitsParser(request: NodeRequest): boolean {
+  const { headers = {}, method = "GET" } = request;
+  if (!/json|urlencoded/i.test(headers["content-type"] ?? "")) return false;
+  if (["GET", "HEAD"].includes(method) || headers["content-length"] === "0") return false;
+  return "raw" in request ? request.body === undefined && !request.is404 : !("body" in request);
+}
+
+/** If a request's body hasn't been parsed yet, this records until `stop` whether it is read anyway. */
+export function watchBody(request: NodeRequest): { wasRead: boolean; stop: () => void } | undefined {
+  if (!awaitsParser(request)) return undefined;
+  const hadBody = "body" in request;
+  const get = () => void (watch.wasRead = true);
+  const set = (value: unknown) => {
+    watch.wasRead = false; // the function has run a parser itself
+    Object.defineProperty(request, "body", { value, writable: true, enumerable: true });
+  };
+  const stop = () => {
+    if (Object.getOwnPropertyDescriptor(request, "body")?.writable) return;
+    delete request.body;
+    if (hadBody) request.body = undefined;
+  };
+  const watch = { wasRead: false, stop };
+  Object.defineProperty(request, "body", { get, set, configurable: true });
+  return watch;
+}
