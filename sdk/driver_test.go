@@ -76,7 +76,7 @@ type config struct {
 	Token         string   `json:"token"`
 	CAFile        string   `json:"ca_file,omitempty"`
 	TimeoutMS     int      `json:"timeout_ms"`
-	OnUnavailable string   `json:"on_unavailable"`
+	OnUnavailable string   `json:"on_unavailable,omitempty"`
 	IsIndirect    bool     `json:"indirect"` // the client must not go around its endpoints
 
 	warns []string // what the driver must write to standard error

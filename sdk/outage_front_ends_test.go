@@ -77,7 +77,7 @@ func (o *outage) middleware(rule client.Rule) taker {
 
 func (o *outage) driver(p program) taker {
 	d := startDriver(o.T, p, config{
-		Endpoints: o.nodes.URLs(), Token: o.token, OnUnavailable: "policy", warns: []string{},
+		Endpoints: o.nodes.URLs(), Token: o.token, warns: []string{},
 		TimeoutMS: int(callersTimeout.Milliseconds()),
 	})
 	var sending sync.Mutex

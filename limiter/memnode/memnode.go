@@ -1,5 +1,5 @@
 // Package memnode implements a node without Raft, a disk or a network. It runs the real state machines and applies each
-// entry immediately. Package rltest uses it, as does `rlstore ratelimit` when it has no writable disk.
+// entry immediately. Package rltest uses it.
 package memnode
 
 import (
@@ -13,7 +13,6 @@ import (
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/fsm/header"
-	"github.com/rlstore/rlstore/internal/pipeline/adapter"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/security/access"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -276,13 +275,4 @@ func (n *Node) HasMoved(policy string) bool { return n.CatalogView().HasMoved(po
 
 func (n *Node) OverrideEndsWithin(policy, key string, d time.Duration) bool {
 	return n.CatalogView().OverrideEndsBy(policy, key, n.CatalogTime()+uint64(d))
-}
-
-// NewStore returns a store with no disk, no other nodes and no policies. It only knows external limits.
-func NewStore() (adapter.Store, error) {
-	node, err := New(Config{Shards: 1, BucketMemory: 256 << 20, Now: time.Now})
-	if err != nil {
-		return nil, err
-	}
-	return limiter.New(limiter.Config{Catalog: node, Shards: node}).Adapter(), nil
 }

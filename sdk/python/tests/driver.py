@@ -35,7 +35,7 @@ def configure(kind):
         token=config.get("token"),
         ca=config.get("ca_file"),
         timeout=config.get("timeout_ms", 5000) / 1000,
-        on_unavailable=config.get("on_unavailable", "closed"),
+        **{name: config[name] for name in ["on_unavailable"] if name in config},
     )
 
 
