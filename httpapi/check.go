@@ -47,14 +47,68 @@ func fromProxy(next http.Handler) http.Handler {
 	})
 }
 
-// check takes one token of each policy in the path for an end user's request. Like several middlewares, the policies
-// decide in order, the first denial ends the request, and nobody is billed for a request that doesn't pass.
+// check serves /v1/check.
 func (h *Handler) check(w http.ResponseWriter, r *request) error {
 	original := r.Context().Value(endUserRequest{}).(*http.Request)
-	names, err := checkedPolicies(r.URL.Path)
+	names, err := CheckedPolicies(strings.TrimPrefix(r.URL.Path, checkPath))
 	if err != nil {
 		return err
 	}
+	v, err := h.decideCheck(r, Check{Request: original, Policies: names, Header: w.Header()})
+	if err != nil {
+		return err
+	}
+	if v.Status == http.StatusTooManyRequests {
+		v.Status = denyStatus(original.URL.RawQuery)
+	}
+	v.Respond(w)
+	return nil
+}
+
+// A Check is the question whether an end user's request may pass.
+type Check struct {
+	Request  *http.Request
+	Policies []string
+	Header   http.Header // receives the rate-limit headers and Retry-After
+	// Prepare, unless it is nil, runs before each policy reads its key from Request, and returns the rule for that.
+	Prepare func(rule api.Check) api.Check
+}
+
+// A Verdict answers a [Check].
+type Verdict struct {
+	Status  int          // 200 if the request may pass
+	Line    string       // for the end user
+	Problem *api.Problem // why there is no decision, for the operator; usually nil
+
+	request *request
+	takes   []*result
+}
+
+// Respond sends the verdict as a whole response.
+func (v Verdict) Respond(w http.ResponseWriter) {
+	respondBytes(w, v.Status, "text/plain; charset=utf-8", []byte(v.Line+"\n"))
+}
+
+// Refund undoes the billed takes of a request that was allowed, but could not be delivered.
+func (v Verdict) Refund() { v.request.handler.refundBilled(v.request, v.takes) }
+
+// Decide is /v1/check for a proxy in the same process, which needs no access token. It charges nothing to a memory
+// share, so the proxy must bound its concurrent calls.
+func (h *Handler) Decide(c Check) Verdict {
+	r := &request{Request: c.Request, ctx: c.Request.Context(), handler: h, id: newID(), start: time.Now()}
+	v, err := h.decideCheck(r, c)
+	if err != nil {
+		p := h.problemFor(r, err)
+		setProblemRetryAfter(c.Header, p)
+		v = h.checkFailed(p)
+	}
+	h.observeCheck(v.Status, time.Since(r.start))
+	return v
+}
+
+// decideCheck takes one token of each policy for an end user's request. Like several middlewares, the policies
+// decide in order, the first denial ends the request, and nobody is billed for a request that doesn't pass.
+func (h *Handler) decideCheck(r *request, c Check) (Verdict, error) {
 	// A take must get its answer even if the proxy hangs up for its end user, so that it can be refunded.
 	connection := r.ctx
 	r.ctx = context.WithoutCancel(connection)
@@ -65,43 +119,39 @@ func (h *Handler) check(w http.ResponseWriter, r *request) error {
 	}
 	var report limitheader.Report
 	var passed []*result
-	for _, name := range names {
-		res, err := h.checkOne(r, name, original)
+	for _, name := range c.Policies {
+		res, err := h.checkOne(r, name, c)
 		if err == ErrFailOpen {
 			continue
 		}
 		if err != nil {
 			h.refundBilled(r, passed)
 		}
-		if err == errNoKey { // nginx tells this from a denial by the missing Retry-After
-			respondLine(w, http.StatusForbidden, "The request has no key for the rate limit.")
-			return nil
+		if err == errNoKey { // with deny_status=403, a proxy tells this from a denial by the missing Retry-After
+			return Verdict{Status: http.StatusForbidden, Line: "The request has no key for the rate limit."}, nil
 		} else if err != nil {
-			return err
+			return Verdict{}, err
 		}
 		report = h.report(r, report, res, nil)
 		if !res.Allowed(res.set) {
 			h.refundBilled(r, passed)
-			report.SetIn(w.Header(), limitheader.Report{})
-			res.setRetryAfter(w.Header())
-			respondLine(w, denyStatus(original.URL.RawQuery), "Too many requests. Try again later.")
-			return nil
+			report.SetIn(c.Header, limitheader.Report{})
+			res.setRetryAfter(c.Header)
+			return Verdict{Status: http.StatusTooManyRequests, Line: "Too many requests. Try again later."}, nil
 		}
 		passed = append(passed, res)
 	}
 	if connection.Err() == context.Canceled {
 		h.refundBilled(r, passed)
-		respondLine(w, limitheader.StatusCallerLeft, "The request was canceled.")
-		return nil
+		return Verdict{Status: limitheader.StatusCallerLeft, Line: "The request was canceled."}, nil
 	}
-	report.SetIn(w.Header(), limitheader.Report{})
-	respondLine(w, http.StatusOK, "Allowed.")
-	return nil
+	report.SetIn(c.Header, limitheader.Report{})
+	return Verdict{Status: http.StatusOK, Line: "Allowed.", request: r, takes: passed}, nil
 }
 
-// checkedPolicies returns the names in the path of a check.
-func checkedPolicies(path string) ([]string, error) {
-	names := strings.SplitN(strings.TrimPrefix(path, checkPath), ",", api.MaxChecks+1)
+// CheckedPolicies returns the names in a list such as "site,web".
+func CheckedPolicies(list string) ([]string, error) {
+	names := strings.SplitN(list, ",", api.MaxChecks+1)
 	if len(names) > api.MaxChecks {
 		return nil, api.NewProblem(api.InvalidRequest, "a check can name at most %d policies", api.MaxChecks)
 	}
@@ -116,12 +166,16 @@ func checkedPolicies(path string) ([]string, error) {
 var errNoKey = errors.New("the request has no key")
 
 // checkOne takes one token of a policy for an end user's request.
-func (h *Handler) checkOne(r *request, name string, original *http.Request) (*result, error) {
+func (h *Handler) checkOne(r *request, name string, c Check) (*result, error) {
 	settings, err := h.host.CheckSettings(r, name)
 	if err != nil {
 		return nil, err
 	}
-	key, anonymous := keyOf(original, cmp.Or(settings.Check, &policy.DefaultCheck))
+	rule := *cmp.Or(settings.Check, &policy.DefaultCheck)
+	if c.Prepare != nil {
+		rule = c.Prepare(rule)
+	}
+	key, anonymous := keyOf(c.Request, &rule)
 	if key == "" {
 		return nil, errNoKey
 	}
@@ -223,9 +277,9 @@ func addressOf(r *http.Request, proxies int) netip.Addr {
 	return clientip.Parse(strings.TrimSpace(entry))
 }
 
-// respondCheckFailed reports a problem without its detail, which may name policies, tokens or nodes. Proxies pass the
+// checkFailed reports a problem without its detail, which may name policies, tokens or nodes. Proxies pass the
 // response on to end users.
-func (h *Handler) respondCheckFailed(w http.ResponseWriter, p *api.Problem) {
+func (h *Handler) checkFailed(p *api.Problem) Verdict {
 	status := p.Status
 	if status == http.StatusTooManyRequests { // on this route, that would be a denial
 		status = http.StatusServiceUnavailable
@@ -238,9 +292,5 @@ func (h *Handler) respondCheckFailed(w http.ResponseWriter, p *api.Problem) {
 	default:
 		line += " The proxy needs " + h.TokenName + " in " + api.HeaderToken + "."
 	}
-	respondLine(w, status, line)
-}
-
-func respondLine(w http.ResponseWriter, status int, line string) {
-	respondBytes(w, status, "text/plain; charset=utf-8", []byte(line+"\n"))
+	return Verdict{Status: status, Line: line, Problem: p}
 }

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/gorilla/mux"
 
@@ -21,6 +22,8 @@ type Handler struct {
 	proxies     http.Handler               // everything below checkPath
 	callRoutes  map[wire.CallKind]meteredRoute
 	reports     sharedReports
+
+	observeCheck func(status int, took time.Duration) // for [Handler.Decide]
 }
 
 // noRoute is a placeholder for requests that match no route.
@@ -73,6 +76,7 @@ func (h *Handler) addRoute(r *Route, f routeFunc, isServed bool) {
 	handler := h.wrap(r, f)
 	if r.forProxies() {
 		h.proxies = fromProxy(handler)
+		h.observeCheck = h.meter(r).observe
 		return
 	}
 	h.router.Handle(path, handler).Methods(methods...)

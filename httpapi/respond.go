@@ -22,11 +22,9 @@ func (h *Handler) respondError(w *statusRecorder, r *request, err error) {
 		panic(http.ErrAbortHandler)
 	}
 	p := h.problemFor(r, err)
-	if p.RetryAfter > 0 {
-		w.Header().Set("Retry-After", decimal(retryAfterSeconds(p)))
-	}
+	setProblemRetryAfter(w.Header(), p)
 	if r.route.forProxies() {
-		h.respondCheckFailed(w, p)
+		h.checkFailed(p).Respond(w)
 		return
 	}
 	if p.Code == api.Unauthorized {
@@ -53,6 +51,12 @@ func (h *Handler) problemFor(r *request, err error) *api.Problem {
 		p.RetryAfter = time.Second
 	}
 	return &p
+}
+
+func setProblemRetryAfter(header http.Header, p *api.Problem) {
+	if p.RetryAfter > 0 {
+		header.Set("Retry-After", decimal(retryAfterSeconds(p)))
+	}
 }
 
 func retryAfterSeconds(p *api.Problem) int64 {
