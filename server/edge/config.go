@@ -9,6 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/util/clientip"
+	"github.com/rlstore/rlstore/server/edge/proxy"
 )
 
 // Config configures an edge. Its fields are the flags of the same names.
@@ -20,6 +21,7 @@ type Config struct {
 	CallerTokens    [][sha256.Size]byte // their hashes, as read from that file
 	FailOpen        []string
 	Insecure        bool
+	Proxy           proxy.Config // may be empty
 	Logger          *slog.Logger
 }
 
@@ -44,5 +46,5 @@ func (c *Config) Validate() error {
 				port.flag, port.addr)
 		}
 	}
-	return nil
+	return c.Proxy.Validate(c.HTTPAddr, c.RedisAddr)
 }

@@ -1,6 +1,6 @@
 // Package edge runs the front ends on top of the Go client instead of a node. An edge stores no state of its own. It
 // runs close to the callers and gives programs in any language the Go client's leases, batching, retries and outage
-// fallback. See docs/regions.md.
+// fallback. See docs/regions.md, and package proxy for the reverse proxy.
 package edge
 
 import (
@@ -34,6 +34,7 @@ import (
 	"github.com/rlstore/rlstore/limiter/fairshare"
 	"github.com/rlstore/rlstore/limiter/overload"
 	"github.com/rlstore/rlstore/observe/activity"
+	"github.com/rlstore/rlstore/server/edge/proxy"
 	"github.com/rlstore/rlstore/server/redis"
 )
 
@@ -184,8 +185,22 @@ func (e *edge) serve(ctx context.Context) error {
 		return err
 	}
 	defer listener.Close()
+	handler := httpapi.NewEdge(httpapi.Config{
+		Guard: g, Ready: e.ready, Metrics: e.registry, Registerer: e.registry, Logger: e.Logger,
+		RouteAdvice: routeAdvice, TokenName: "the edge's caller token",
+	}, d, d)
 	group, ctx := errgroup.WithContext(ctx)
 	attrs := []any{"http", listener.Addr().String()}
+	if e.Proxy.Addr != "" {
+		visitors, err := proxy.Listen(e.Proxy.Addr)
+		if err != nil {
+			return err
+		}
+		defer visitors.Close()
+		attrs = append(attrs, "proxy", visitors.Addr().String())
+		// The overload monitor would shed connections by address, but all visitors may come through one proxy.
+		group.Go(func() error { return proxy.Serve(ctx, e.limitConns(visitors), e.Proxy, handler.Decide, e.Logger) })
+	}
 	if e.RedisAddr != "" {
 		redisPort := &redis.Server{Guard: g, Store: adapter.DoFunc(d.decide), Logger: e.Logger, Rejections: redis.NewRejections()}
 		if redisPort.Listener, err = e.listen("redis", e.RedisAddr); err != nil {
@@ -196,10 +211,6 @@ func (e *edge) serve(ctx context.Context) error {
 		attrs = append(attrs, "redis", redisPort.Listener.Addr().String())
 		group.Go(func() error { redisPort.Serve(ctx); return nil })
 	}
-	handler := httpapi.NewEdge(httpapi.Config{
-		Guard: g, Ready: e.ready, Metrics: e.registry, Registerer: e.registry, Logger: e.Logger,
-		RouteAdvice: routeAdvice, TokenName: "the edge's caller token",
-	}, d, d)
 	server := httpapi.NewServer(e.overload.CountHangUps(handler), e.Logger)
 	e.Logger.Info("serving", attrs...)
 	group.Go(func() error {

@@ -55,20 +55,32 @@ func (ps Proxies) IsValid() bool {
 	return !slices.ContainsFunc(ps, func(p netip.Prefix) bool { return !p.IsValid() })
 }
 
-// CallerKey returns the [Key] of whoever has sent a request, which came from peer with these values of X-Forwarded-For.
-// It reads them from right to left, up to the first address that is not a trusted proxy. A peer on a Unix socket is one.
+// Contains reports whether ip belongs to a trusted proxy.
+func (ps Proxies) Contains(ip netip.Addr) bool {
+	return slices.ContainsFunc(ps, func(p netip.Prefix) bool { return p.Contains(ip) })
+}
+
+// CallerKey returns the [Key] of the address from [Proxies.Caller].
 func (ps Proxies) CallerKey(peer string, onUnixSocket bool, forwardedFor []string) string {
+	ip, _ := ps.Caller(peer, onUnixSocket, forwardedFor)
+	return Key(ip)
+}
+
+// Caller returns the address of whoever has sent a request, which came from peer with these values of X-Forwarded-For.
+// It reads them from right to left, up to the first address that is not a trusted proxy. A peer on a Unix socket is one.
+// isForwarded is false if the result is the peer's own address.
+func (ps Proxies) Caller(peer string, onUnixSocket bool, forwardedFor []string) (ip netip.Addr, isForwarded bool) {
 	ip, hops := Parse(peer), strings.Join(forwardedFor, ",")
-	hasIP := func(p netip.Prefix) bool { return p.Contains(ip) }
-	for slices.ContainsFunc(ps, hasIP) || !ip.IsValid() && onUnixSocket {
+	for ps.Contains(ip) || !ip.IsValid() && onUnixSocket {
 		i := strings.LastIndexByte(hops, ',')
 		from := Parse(strings.TrimSpace(hops[i+1:]))
 		if !from.IsValid() {
 			break
 		}
 		ip, hops = from, hops[:max(i, 0)]
+		isForwarded = true
 	}
-	return Key(ip)
+	return ip, isForwarded
 }
 
 // IsLoopback reports whether a host name or an IP address, without a port, always means this machine.

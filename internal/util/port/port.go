@@ -11,7 +11,7 @@ import (
 
 // InUseError means that another process listens on one of our addresses.
 type InUseError struct {
-	Name string // "http", "raft", "redis" or "pprof"
+	Name string // "http", "raft", "redis", "proxy" or "pprof"
 	Addr string
 }
 

@@ -32,10 +32,16 @@ of its own token. For leased policies, it serves hot keys from memory without co
 see docs/regions.md. On SIGTERM or SIGINT, it finishes its requests and returns its leases.
 SIGHUP has no effect.
 
+With --proxy-addr, it is also a reverse proxy that checks each request and forwards the allowed ones
+to your application; see docs/edge-proxy.md.
+
 Each flag can also be an environment variable, such as RLSTORE_HTTP_ADDR for --http-addr.
 Here, --timeout is how long a take waits for the cluster, and its default is 2s.`,
 		Example: `  # A sidecar
-  rlstore edge --endpoints 127.0.0.1:8101 --http-addr 127.0.0.1:8201`,
+  rlstore edge --endpoints 127.0.0.1:8101 --http-addr 127.0.0.1:8201
+
+  # A reverse proxy that limits the application on port 3000
+  rlstore edge --proxy-addr 127.0.0.1:8080 --proxy-to http://127.0.0.1:3000 --proxy-policies site,web`,
 		SuggestFor:  []string{"proxy", "sidecar"},
 		Annotations: cli.Traits(cli.PrintsNothing),
 		Args:        cli.ArgsBetween(0, 0),
@@ -77,6 +83,14 @@ Here, --timeout is how long a take waits for the cluster, and its default is 2s.
 	f.StringSliceVar(&cfg.FailOpen, "fail-open", nil, "`policies` to allow if the edge can't fetch them in an outage")
 	f.BoolVar(&cfg.Insecure, "insecure", false, "allow other machines to connect without TLS or a token")
 	f.BoolVar(&onlyEndpoints, "only-endpoints", false, "connect only to --endpoints, for a cluster behind a gateway")
+	f.StringVar(&cfg.Proxy.Addr, "proxy-addr", "", "`address` of the reverse proxy: HOST:PORT or unix:PATH")
+	f.StringVar(&cfg.Proxy.To, "proxy-to", "", "the application's `address`: http://HOST:PORT or unix:PATH")
+	f.StringVar(&cfg.Proxy.Policies, "proxy-policies", "", "`policies` to check for every request, such as site,web")
+	f.StringArrayVar(&cfg.Proxy.Routes, "proxy-route", nil,
+		"`route` with further policies for a path prefix, such as /search=search (repeatable)")
+	f.StringSliceVar(&cfg.Proxy.Trust, "proxy-trust", nil,
+		"`networks` of the proxies in front, or none to ignore X-Forwarded-For")
+	f.StringVar(&cfg.Proxy.CORSOrigin, "proxy-cors-origin", "", "`origin` whose pages may read denials, or *")
 	return cmd
 }
 

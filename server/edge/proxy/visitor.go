@@ -1,0 +1,74 @@
+package proxy
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"strings"
+
+	"github.com/rlstore/rlstore/internal/util/clientip"
+)
+
+// trust says whose X-Forwarded-For counts. Peers on a Unix socket are always trusted.
+type trust struct {
+	proxies clientip.Proxies
+	isSet   bool // even if to "none"
+}
+
+func parseTrust(list []string) (trust, error) {
+	t := trust{isSet: len(list) > 0}
+	if len(list) == 1 && list[0] == "none" {
+		return t, nil
+	}
+	for _, text := range list {
+		text = strings.TrimSpace(text)
+		network, err := netip.ParsePrefix(text)
+		if ip, notIP := netip.ParseAddr(text); notIP == nil {
+			network, err = ip.Prefix(ip.BitLen())
+		}
+		if err != nil {
+			return t, fmt.Errorf("--proxy-trust: %q is not a network; list some like 10.0.0.0/8, or only none", text)
+		}
+		if network.Bits() == 0 {
+			return t, fmt.Errorf("--proxy-trust: %s would let any visitor forge an address; list only your proxies", text)
+		}
+		t.proxies = append(t.proxies, network)
+	}
+	return t, nil
+}
+
+type visitor struct {
+	address  netip.Addr
+	viaProxy bool // a trusted one
+}
+
+var (
+	errNoHeader = errors.New("a proxy that rlstore edge trusts sent no address in X-Forwarded-For. Make it send one " +
+		"(in nginx: proxy_set_header X-Forwarded-For $remote_addr;), or remove it from --proxy-trust if it is no proxy")
+	errNoTrust = errors.New("a private address sent X-Forwarded-For to rlstore edge. List your proxies' networks " +
+		"in --proxy-trust, or set --proxy-trust none to ignore the header")
+)
+
+// visitorOf fails rather than guess, because a wrong guess would put all visitors into one bucket or let them choose
+// their own.
+func (t trust) visitorOf(r *http.Request) (visitor, error) {
+	peer, forwardedFor := clientip.Parse(r.RemoteAddr), r.Header["X-Forwarded-For"]
+	onUnixSocket := !peer.IsValid()
+	address, isForwarded := t.proxies.Caller(r.RemoteAddr, onUnixSocket, forwardedFor)
+	switch {
+	case isForwarded:
+	case onUnixSocket || t.proxies.Contains(peer):
+		return visitor{}, errNoHeader
+	case !t.isSet && forwardedFor != nil && isPrivate(peer):
+		return visitor{}, errNoTrust
+	}
+	return visitor{address, isForwarded}, nil
+}
+
+// sharedSpace (RFC 6598) is what some Kubernetes clusters and VPNs use instead of a private network.
+var sharedSpace = netip.MustParsePrefix("100.64.0.0/10")
+
+func isPrivate(ip netip.Addr) bool {
+	return ip.IsPrivate() || ip.IsLoopback() || ip.IsLinkLocalUnicast() || sharedSpace.Contains(ip)
+}
