@@ -11,7 +11,7 @@
 //	crowd     how a killed leader affects hundreds of Go clients with TLS and a token, versus the last release
 //	flood     how a flood from denied keys affects other callers, with and without remember_denials
 //	overload  what is decided in time if HTTP clients send too much, versus the last release; needs root
-//	proxies   what other visitors notice if one floods nginx, Caddy, Traefik, HAProxy or Envoy; needs root
+//	proxies   what other visitors notice if one floods Caddy, Traefik, HAProxy or Envoy; needs root
 //	powercut  whether a copy of a cloud volume contains every acknowledged entry; needs root
 //
 // With -greedy all, it measures how much one caller can slow down another.

@@ -31,9 +31,6 @@ type site struct {
 }
 
 var sites = []site{
-	{name: "nginx", program: "nginx"},
-	{name: "nginx-fast-limit", program: "nginx", limit: "{rate: 100, per: 1s}"},
-	{name: "nginx-no-cache", program: "nginx", edits: []string{"cache rlstore_denials;", "cache off;"}},
 	{name: "haproxy", program: "haproxy"},
 	{name: "haproxy-fast-limit", program: "haproxy", limit: "{rate: 100, per: 1s}"},
 	{name: "haproxy-no-cache", program: "haproxy", edits: []string{"  lua-load", "setenv RLSTORE_CACHE_DENIALS off\nlua-load"}},
@@ -44,7 +41,6 @@ var sites = []site{
 	{name: "traefik-edge", program: "traefik", hasEdge: true},
 	{name: "envoy", program: "envoy"},
 	{name: "envoy-local-filter", program: "envoy", hasCeiling: true},
-	{name: "nginx-new-keys-ceiling", program: "nginx", makesUpKey: true, hasCeiling: true},
 	{name: "haproxy-new-keys-ceiling", program: "haproxy", makesUpKey: true, hasCeiling: true},
 	{name: "caddy-new-keys-edge", program: "caddy", makesUpKey: true, hasCeiling: true, hasEdge: true},
 	{name: "traefik-new-keys-ceiling", program: "traefik", makesUpKey: true, hasCeiling: true},

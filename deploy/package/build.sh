@@ -31,6 +31,7 @@ Release: 1
 Summary: $summary
 License: Apache-2.0
 URL: $url
+Requires(pre): coreutils
 Requires(post): shadow-utils
 %define __os_install_post %{nil}
 %define _build_id_links none
@@ -39,6 +40,8 @@ Requires(post): shadow-utils
 $summary
 %install
 cp -a $root/. %{buildroot}
+%pre
+$(cat "$here/before-install.sh")
 %post
 $(cat "$here/after-install.sh")
 %preun
@@ -61,6 +64,7 @@ END
 
 build_deb() {
 	install -D -m 755 "$here/after-install.sh" "$root/DEBIAN/postinst"
+	install -m 755 "$here/before-install.sh" "$root/DEBIAN/preinst"
 	install -m 755 "$here/before-remove.sh" "$root/DEBIAN/prerm"
 	printf '%s\n' /etc/rlstore/rlstore.yaml /etc/logrotate.d/rlstore /etc/needrestart/conf.d/rlstore.conf \
 		>"$root/DEBIAN/conffiles"
