@@ -23,6 +23,10 @@ func newApp() http.Handler {
 		w.Header().Set("Access-Control-Allow-Origin", "*")
 		io.WriteString(w, browser.Work)
 	})
+	mux.HandleFunc("/own-limit", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("RateLimit", `"app";r=7`)
+		w.Header().Set("RateLimit-Policy", `"app";q=9`)
+	})
 	mux.HandleFunc("/upload", func(w http.ResponseWriter, r *http.Request) {
 		n, _ := io.Copy(io.Discard, r.Body)
 		w.Header().Set("App-Size", fmt.Sprint(n))

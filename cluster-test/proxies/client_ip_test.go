@@ -22,7 +22,7 @@ const balancerNetwork = "127.2.0.0/16"
 
 // behindBalancer is one of the instructions in docs/client-ip.md.
 type behindBalancer struct {
-	program       int // in programs
+	program       string
 	name          string
 	edits         []string
 	policyEdits   []string
@@ -33,11 +33,10 @@ type behindBalancer struct {
 func instructions(t *testing.T) []behindBalancer {
 	block := func(file string) string { return replace(t, pageFile(t, file), "10.0.0.0/8", balancerNetwork) }
 	forCDN := func(text string) string { return replace(t, text, "X-Forwarded-For", "CF-Connecting-IP") }
-	nginx := func(text string) []string { return []string{"listen 8080;", "listen 8080;\n" + text} }
 	haproxy := func(text string) []string { return []string{"bind :8080\n", "bind :8080\n" + text} }
 	caddy := func(text string) []string {
 		return []string{
-			"\t\timport rlstore web", text + "import rlstore web",
+			"\t\timport rlstore site", text + "import rlstore site",
 			"reverse_proxy 127.0.0.1:3000", "reverse_proxy 127.0.0.1:3000 {\nheader_up X-Forwarded-For {vars.rlstore_address}\n}",
 		}
 	}
@@ -47,15 +46,13 @@ func instructions(t *testing.T) []behindBalancer {
 	trusting := append(traefik("forwardedHeaders: {trustedIPs: ["+balancerNetwork+"]}"),
 		"trustForwardHeader: false", "trustForwardHeader: true")
 	return []behindBalancer{
-		{program: 0, name: "load balancer", edits: nginx(block("load-balancer.conf"))},
-		{program: 0, name: "CDN", edits: nginx(block("cdn.conf")), hasCDN: true},
-		{program: 1, name: "load balancer", edits: caddy(block("load-balancer.caddy"))},
-		{program: 1, name: "CDN", edits: caddy(forCDN(block("load-balancer.caddy"))), hasCDN: true},
-		{program: 2, name: "PROXY protocol", edits: traefik(block("load-balancer.yaml")), proxyProtocol: true},
-		{program: 2, name: "load balancer", edits: trusting, policyEdits: []string{"check:", "check:\n  proxies: 2"}},
-		{program: 2, name: "CDN", edits: trusting, policyEdits: []string{"check:", "check:\n  proxies: 3"}, hasCDN: true},
-		{program: 3, name: "load balancer", edits: haproxy(block("load-balancer.cfg"))},
-		{program: 3, name: "CDN", edits: haproxy(forCDN(block("load-balancer.cfg"))), hasCDN: true},
+		{program: "caddy", name: "load balancer", edits: caddy(block("load-balancer.caddy"))},
+		{program: "caddy", name: "CDN", edits: caddy(forCDN(block("load-balancer.caddy"))), hasCDN: true},
+		{program: "traefik", name: "PROXY protocol", edits: traefik(block("load-balancer.yaml")), proxyProtocol: true},
+		{program: "traefik", name: "load balancer", edits: trusting, policyEdits: []string{"check:", "check:\n  proxies: 2"}},
+		{program: "traefik", name: "CDN", edits: trusting, policyEdits: []string{"check:", "check:\n  proxies: 3"}, hasCDN: true},
+		{program: "haproxy", name: "load balancer", edits: haproxy(block("load-balancer.cfg"))},
+		{program: "haproxy", name: "CDN", edits: haproxy(forCDN(block("load-balancer.cfg"))), hasCDN: true},
 	}
 }
 
@@ -63,9 +60,8 @@ func TestEachProxyFindsTheClientBehindOtherProxies(t *testing.T) {
 	c := startCluster(t)
 	forged := headers("X-Forwarded-For: FORGED", "CF-Connecting-IP: FORGED")
 	for _, setup := range instructions(t) {
-		prog := programs[setup.program]
-		t.Run(prog.name+"/"+setup.name, func(t *testing.T) {
-			testutil.NeedProgram(t, prog.name)
+		t.Run(setup.program+"/"+setup.name, func(t *testing.T) {
+			prog := programNamed(t, setup.program)
 			prog.edits = setup.edits
 			p := startProxy(t, c, prog)
 			setLimit(t, c, p, 2, setup.policyEdits...)

@@ -12,7 +12,6 @@ func TestAProxyReachesAClusterWithItsOwnName(t *testing.T) {
 	c := startNamedCluster(t, "rlstore-limits")
 	// Each text is in the user's files, or in the environment.
 	edits := map[string][]string{
-		"nginx": {"verify on;\nproxy_ssl_name node.rlstore;", "verify on;\nproxy_ssl_name node.rlstore-limits;"},
 		"caddy": {"tls_server_name node.rlstore", "tls_server_name node.rlstore-limits"},
 	}
 	for _, prog := range programs {

@@ -67,7 +67,13 @@ func startNamedCluster(t *testing.T, name string) *cluster {
 // refills too slowly for a test to notice.
 func (c *cluster) putPolicy(t *testing.T, name string, oldNew ...string) {
 	t.Helper()
-	doc := replace(t, pageFile(t, "web.yaml"), append(oldNew, "name: web", "name: "+name, "per: 1m", "per: 8760h")...)
+	_, web, _ := strings.Cut(pageFile(t, "web.yaml"), "---\n")
+	c.putDocument(t, name, replace(t, web, append(oldNew, "name: web", "name: "+name, "per: 1m", "per: 8760h")...))
+}
+
+// putDocument applies a policy, and waits until every node has it.
+func (c *cluster) putDocument(t *testing.T, name, doc string) {
+	t.Helper()
 	put, err := c.admin.PutPolicyYAML(t.Context(), name, []byte(doc))
 	testutil.Must(t, err)
 	for _, node := range c.each {

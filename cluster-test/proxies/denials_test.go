@@ -21,67 +21,27 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-// cachingSite has settings that the check must not inherit, and a limit_req that must neither disable the cache of
-// denials nor be disabled by it.
-const cachingSite = `
-  proxy_cache_path site keys_zone=site:1m;
-  proxy_cache site;
-  proxy_cache_valid any 1h;
-  proxy_cache_key same;
-  proxy_cache_use_stale updating error;
-  proxy_cache_lock on;
-  proxy_cache_bypass 1;
-  proxy_no_cache 1;
-  proxy_ignore_headers Cache-Control X-Accel-Expires;
-  proxy_intercept_errors on;
-  proxy_buffering off;
-  proxy_buffer_size 12k; # for the echoed key
-  error_page 403 404 /page;
-  deny 127.0.0.1;
-  auth_basic site;
-  auth_basic_user_file none;
-  limit_req_zone $binary_remote_addr zone=site_limit:1m rate=100000r/s;
-  limit_req zone=site_limit burst=100000 nodelay;
-`
-
-var cacheOff = map[string][]string{
-	"nginx":   {"set $rlstore_policies web;", "set $rlstore_policies web; set $rlstore_cache off;"},
-	"haproxy": {"haproxy/rlstore.lua", "haproxy/rlstore.lua\n  setenv RLSTORE_CACHE_DENIALS off"},
-}
-
-func TestAProxyCachesOnlyTheDenialsOfAFlood(t *testing.T) {
-	c := startCluster(t)
-	for _, prog := range programs {
-		if !prog.cachesDenials {
-			continue
-		}
-		t.Run(prog.name, func(t *testing.T) {
-			testutil.NeedProgram(t, prog.name)
-			uncached := prog
-			uncached.edits = cacheOff[prog.name]
-			if prog.name == "nginx" {
-				prog.edits = []string{"  upstream rlstore {", cachingSite + "  upstream rlstore {",
-					"listen 8080;", "listen 8080; auth_basic off;"}
-			}
-			p := startProxy(t, c, prog)
-			for name, test := range map[string]func(*testing.T, *cluster, *proxy){
-				"floods":          testAFloodCostsFewChecks,
-				"other visitors":  testACachedDenialReachesNobodyElse,
-				"Retry-After":     testAVisitorWhoWaitsIsCheckedAgain,
-				"errors":          testOnlyDenialsAreCached,
-				"twice the limit": testTwiceTheLimitLosesNothing,
-			} {
-				t.Run(name, func(t *testing.T) { test(t, c, p) })
-			}
-			t.Run("off", func(t *testing.T) {
-				p := startProxy(t, c, uncached)
-				setLimit(t, c, p, 1)
-				before := c.checks(t)
-				flood(t, newUser(p), request{})
-				testutil.Equal(t, "checks", c.checks(t)-before, floodSize)
-			})
-		})
+func TestHAProxyCachesOnlyTheDenialsOfAFlood(t *testing.T) {
+	c, prog := startCluster(t), programNamed(t, "haproxy")
+	p := startProxy(t, c, prog)
+	for name, test := range map[string]func(*testing.T, *cluster, *proxy){
+		"floods":          testAFloodCostsFewChecks,
+		"other visitors":  testACachedDenialReachesNobodyElse,
+		"IPv6":            testACachedDenialCoversOneIPv6Network,
+		"Retry-After":     testAVisitorWhoWaitsIsCheckedAgain,
+		"errors":          testOnlyDenialsAreCached,
+		"twice the limit": testTwiceTheLimitLosesNothing,
+	} {
+		t.Run(name, func(t *testing.T) { test(t, c, p) })
 	}
+	t.Run("off", func(t *testing.T) {
+		prog.edits = setenv("RLSTORE_CACHE_DENIALS off")
+		p := startProxy(t, c, prog)
+		setLimit(t, c, p, 1)
+		before := c.checks(t)
+		flood(t, newUser(p), request{})
+		testutil.Equal(t, "checks", c.checks(t)-before, floodSize)
+	})
 }
 
 func testAFloodCostsFewChecks(t *testing.T, c *cluster, p *proxy) {
@@ -103,17 +63,42 @@ func testAFloodCostsFewChecks(t *testing.T, c *cluster, p *proxy) {
 	}
 }
 
-var denialHeaders = []string{
-	"Retry-After", "RateLimit", "RateLimit-Policy", "Access-Control-Allow-Origin", "Access-Control-Expose-Headers",
+var denialHeaders = []string{"Retry-After", "RateLimit", "RateLimit-Policy"}
+
+func testACachedDenialCoversOneIPv6Network(t *testing.T, c *cluster, p *proxy) {
+	prog := p.program
+	prog.edits = []string{"bind :8080\n", "bind :8080\n  http-request set-src req.hdr_ip(Source)\n"}
+	p = startProxy(t, c, prog)
+	c.putLimit(t, p, "{rate: 1, per: 1h}")
+	from := func(address string) response { return newUser(p).Send(headers("Source: " + address)) }
+
+	const rotations = 400
+	for flooder, neighbor := range map[string]string{
+		"2001:db8:1:2:%x::1": "2001:db8:1:3:%x::1",
+		"2001:db8::%x":       "2001:db8:0:1::%x",
+		"::ffff:192.0.2.1":   "::ffff:192.0.2.2",
+	} {
+		nth := func(pattern string, n int) string { return strings.Replace(pattern, "%x", fmt.Sprintf("%x", n), 1) }
+		testutil.Eventually(t, "most denials of "+flooder+" are cached", func() bool {
+			before := c.checks(t)
+			for n := range rotations {
+				from(nth(flooder, n+1))
+			}
+			return c.checks(t)-before < rotations/2
+		})
+		for n := range 50 { // the count above has interrupted the flood
+			from(nth(flooder, n+1))
+		}
+		testutil.Equal(t, "the status of "+neighbor, from(nth(neighbor, 1)).Status, 200)
+	}
 }
 
 func testACachedDenialReachesNobodyElse(t *testing.T, c *cluster, p *proxy) {
 	c.putPolicy(t, "other", "rate: 100", "rate: 1000000")
 	prog := p.program
-	prog.edits = slices.Concat(prog.edits, map[string][]string{
-		"nginx":   {siteLocation, "location /other { set $rlstore_policies other; proxy_pass http://127.0.0.1:3000; }" + siteLocation},
-		"haproxy": {"lua.rlstore web", "lua.rlstore other if { path /other }\n  http-request lua.rlstore web unless { path /other }"},
-	}[p.name])
+	prog.edits = []string{
+		"lua.rlstore site,web", "lua.rlstore other if { path /other }\n  http-request lua.rlstore site,web unless { path /other }",
+	}
 	p = startProxy(t, c, prog)
 	setLimit(t, c, p, 1)
 

@@ -85,8 +85,10 @@ func startBehindRelays(t *testing.T, c *cluster, prog program, opened *atomic.In
 		relayed.addrs = append(relayed.addrs, relays[i].addr)
 		if prog.name == "haproxy" { // each of its health checks has a new connection
 			_, port, _ := net.SplitHostPort(n.HTTP)
-			server := fmt.Sprintf(`server n%d "$RLSTORE_NODE%[1]d"`, i+1)
-			prog.edits = append(prog.edits, server, server+" check-ssl port "+port)
+			for _, kind := range []string{"d", "n"} {
+				server := fmt.Sprintf(`server %s%d "$RLSTORE_NODE%[2]d"`, kind, i+1)
+				prog.edits = append(prog.edits, server, server+" check-ssl port "+port)
+			}
 		}
 	}
 	return startProxy(t, &relayed, prog), relays
@@ -99,7 +101,11 @@ type relay struct {
 }
 
 func startRelay(t *testing.T, target string, opened *atomic.Int64) relay {
-	l, err := net.Listen("tcp", process.FreeAddr())
+	return startRelayAt(t, process.FreeAddr(), target, opened)
+}
+
+func startRelayAt(t *testing.T, addr, target string, opened *atomic.Int64) relay {
+	l, err := net.Listen("tcp", addr)
 	testutil.Must(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	context.AfterFunc(ctx, func() { l.Close() })

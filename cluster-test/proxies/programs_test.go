@@ -3,10 +3,12 @@
 package proxies
 
 import (
+	"cmp"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -25,19 +27,25 @@ type program struct {
 	name  string
 	edits []string // pairs of old and new text, for the shipped files
 	env   []string
+	args  []string
+	list  string // policies that replace the proxy's own
 	edge  string // the address of an edge that replaces the nodes
 
 	headersIfAllowed bool
-	cachesDenials    bool
 	badToken         int // the end user's status
 	unknownPolicy    int
 }
 
 var programs = []program{
-	{name: "nginx", headersIfAllowed: true, cachesDenials: true, badToken: 503, unknownPolicy: 503},
 	{name: "caddy", headersIfAllowed: true, badToken: 503, unknownPolicy: 503},
 	{name: "traefik", badToken: 401, unknownPolicy: 404},
-	{name: "haproxy", headersIfAllowed: true, cachesDenials: true, badToken: 503, unknownPolicy: 503},
+	{name: "haproxy", headersIfAllowed: true, badToken: 503, unknownPolicy: 503},
+}
+
+// programNamed returns one of the programs, and skips the test if it isn't installed.
+func programNamed(t *testing.T, name string) program {
+	testutil.NeedProgram(t, name)
+	return programs[slices.IndexFunc(programs, func(p program) bool { return p.name == name })]
 }
 
 // pageFile returns the code block whose first line is a comment with the file's name.
@@ -54,6 +62,7 @@ type proxy struct {
 	id   string // the name of its access token
 	addr string
 	dir  string
+	proc *process.Process
 }
 
 func (p *proxy) policy() string { return "shop/" + p.id }
@@ -71,7 +80,8 @@ func startProxy(t *testing.T, c *cluster, prog program, namespaces ...string) *p
 
 	config := proxyrun.Config{
 		Program: p.name, Shipped: shipped, Dir: p.dir, Listen: p.addr, App: app.Listener.Addr().String(),
-		Nodes: c.addrs, CA: c.certs + "/ca/ca.crt", Token: token, Policy: p.policy(), Edits: p.edits, Env: p.env,
+		Nodes: c.addrs, CA: c.certs + "/ca/ca.crt", Token: token, Policy: cmp.Or(p.list, p.policy()),
+		Edits: p.edits, Env: p.env, Args: p.args,
 	}
 	if p.edge != "" {
 		config.Nodes, config.CA, config.Token = []string{p.edge}, "", ""
@@ -79,6 +89,7 @@ func startProxy(t *testing.T, c *cluster, prog program, namespaces ...string) *p
 	testutil.Must(t, os.WriteFile(filepath.Join(p.dir, "index.html"), []byte("a static file"), 0o600))
 	running, err := config.Start()
 	testutil.Must(t, err)
+	p.proc = running
 	t.Cleanup(func() {
 		running.Kill()
 		if log := testutil.ReadFile(t, p.dir+"/log"); t.Failed() {

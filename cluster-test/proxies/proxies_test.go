@@ -43,8 +43,9 @@ func TestThePagesConfigurationsEnforceTheLimit(t *testing.T) {
 	step("streams", testStreamsAndWebSocketsPass)
 	step("keys", testOddKeysGainNothing)
 	step("sources", testThePolicyChoosesTheKey)
-	t.Run("browsers", func(t *testing.T) { testPagesFromOtherOriginsWork(t, c, proxies) })
-	t.Run("several policies", func(t *testing.T) { testARouteAddsToTheSitesPolicies(t, c) })
+	t.Run("browsers", func(t *testing.T) { testPagesFromANamedOriginWork(t, c) })
+	step("CORS", testTheApplicationsOwnHeadersApply)
+	step("made-up keys", testMadeUpKeysMeetTheLimitOfTheAddress)
 	step("unknown policy", testAnUnknownPolicyAdmitsNothing)
 	step("revoked token", testARevokedTokenAdmitsNothing)
 	step("token for another namespace", testAnInsufficientTokenAdmitsNothing)
@@ -65,12 +66,7 @@ func TestThePagesConfigurationsEnforceTheLimit(t *testing.T) {
 	c.nodes.MustLeader(t, 1).Proc.Kill()
 	step("no majority", func(t *testing.T, _ *cluster, p *proxy) { testThePolicyDecidesInAnOutage(t, p, open[p.name]) })
 	c.nodes.Kill()
-	step("no node", func(t *testing.T, c *cluster, p *proxy) {
-		testNoNodeAdmitsNothing(t, c, p)
-		if p.name == "nginx" { // its site has an error page for 502, which must not answer the check
-			testNoNodeAdmitsNothing(t, c, open[p.name])
-		}
-	})
+	step("no node", testNoNodeAdmitsNothing)
 }
 
 // setLimit changes the limit of a proxy's policy.
@@ -107,13 +103,44 @@ func testHeadersReachTheUser(t *testing.T, c *cluster, p *proxy) {
 	testutil.Equal(t, "what the application gets", posted.Get("App-Method")+" "+posted.Get("App-Body"), "POST hello")
 }
 
-func testPagesFromOtherOriginsWork(t *testing.T, c *cluster, proxies []*proxy) {
+func testPagesFromANamedOriginWork(t *testing.T, c *cluster) {
+	page := browser.NewPage(t)
+	block := func(name string) string { return replace(t, pageFile(t, name), "https://app.example.com", page.Origin) }
+	edits := map[string][]string{
+		"caddy":   {"\t\timport rlstore site", block("cors.caddy") + "import rlstore site"},
+		"haproxy": {"  lua-load", block("cors.cfg") + "  lua-load"},
+		"traefik": {
+			"[limit", "[cors, limit",
+			"    limit:\n", "    " + strings.ReplaceAll(block("cors.yaml"), "\n", "\n    ") + "limit:\n",
+		},
+	}
 	apis := map[string]string{}
-	for _, p := range proxies {
+	for _, prog := range programs {
+		prog.edits = edits[prog.name]
+		p := startProxy(t, c, prog)
 		setLimit(t, c, p, browser.Limit, "[secret:X-Api-Key, address]", "[secret:X-Api-Key]")
 		apis[p.name] = "http://" + p.addr
 	}
-	browser.NewPage(t).Check(apis)
+	page.Check(apis)
+}
+
+func testTheApplicationsOwnHeadersApply(t *testing.T, c *cluster, p *proxy) {
+	setLimit(t, c, p, 2)
+	u := newUser(p)
+	preflight := request{
+		Method: "OPTIONS", Headers: []string{"Origin: https://foreign.example", "Access-Control-Request-Method: DELETE"},
+	}
+	testutil.Equal(t, "the application answers the preflight", u.Send(preflight).Admitted(), true)
+
+	res := u.Send(request{Path: "/own-limit"})
+	for _, name := range []string{"RateLimit", "RateLimit-Policy"} {
+		testutil.Contains(t, name, fmt.Sprint(res.Values(name)), `"app"`)
+		testutil.Equal(t, name+" has the policy's", strings.Contains(fmt.Sprint(res.Values(name)), `"default"`), p.headersIfAllowed)
+	}
+
+	denied := u.Send(preflight)
+	wantRejection(t, denied, http.StatusTooManyRequests)
+	testutil.Equal(t, "the origins that can read a denial", len(denied.Values("Access-Control-Allow-Origin")), 0)
 }
 
 func headers(lines ...string) request { return request{Headers: lines} }
@@ -292,9 +319,6 @@ func testThePolicyDecidesInAnOutage(t *testing.T, closed, open *proxy) {
 		res := newUser(closed).Send(request{})
 		testutil.Equal(t, "admitted by a closed policy", res.Admitted(), false)
 		testutil.Between(t, "the status", res.Status, 502, 504)
-		if closed.name == "haproxy" {
-			testutil.Equal(t, "the origins that can read it", res.Get("Access-Control-Allow-Origin"), "*")
-		}
 	})
 	testutil.Eventually(t, "an open policy admits", func() bool { return newUser(open).Send(request{}).Admitted() })
 }

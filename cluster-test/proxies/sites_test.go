@@ -14,40 +14,11 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-// siteLocation is the start of the application's location in nginx.conf.
-const siteLocation = "    location / {\n      proxy_buffering off;"
-
 // sites add to the shipped files what real sites have. Each path takes a detour, and ends with the given status.
 var sites = map[string]struct {
 	edits []string
 	paths map[string]int
 }{
-	"nginx": {
-		edits: []string{siteLocation, `
-			root /usr/share/rlstore/proxies/nginx;
-			rewrite ^/(rl|old).* /page last; # also matches the check's path
-			error_page 502 504 = /page;
-			location = / { index index.html; }
-			location /try { try_files $uri /page; }
-			location /twice { try_files $uri /try; }
-			location /named { try_files $uri @app; }
-			location @app { proxy_pass http://127.0.0.1:3000; }
-			location /own { proxy_http_version 1.1; include rlstore/request-headers.conf; proxy_pass http://127.0.0.1:3000; }
-			location /moved { rewrite ^ /try last; }
-			location /missing { error_page 404 = /page; include rlstore/error-pages.conf; }
-			location /teapot { recursive_error_pages on; error_page 418 = @app; return 418; }
-			location /catchall { error_page 403 404 = /page; }
-			location /forbidden { try_files $uri =403; }
-			location /broken { try_files $uri =500; }
-			location = /index.html {}
-			location / {
-				client_max_body_size 50m;
-				proxy_buffering off;`},
-		paths: map[string]int{
-			"/": 200, "/try": 200, "/twice": 200, "/named": 200, "/moved": 200, "/old": 200, "/missing": 200,
-			"/own": 200, "/accel": 200, "/teapot": 200, "/forbidden": 403, "/broken": 500,
-		},
-	},
 	"caddy": {
 		edits: []string{"\t\treverse_proxy 127.0.0.1:3000", `
 			rewrite /old /page
@@ -89,24 +60,11 @@ func testDetoursCostOneToken(t *testing.T, c *cluster, p *proxy) {
 		}
 		testutil.Equal(t, path+" above the limit", u.Send(request{Path: path}).Status, 429)
 	}
-	if p.name == "nginx" {
-		wantUploads(t, p, 2<<20)
-		// An error page doesn't lead a denied request to the application.
-		testutil.Equal(t, "/catchall", newUser(p).Statuses(request{Path: "/catchall"}, 3), "[200 200 403]")
-	}
 }
 
 func testAnUploadCostsOneToken(t *testing.T, c *cluster, p *proxy) {
 	setLimit(t, c, p, 2)
-	if p.name == "nginx" {
-		wantUploads(t, p, 1<<19) // its default limit is 1 MB
-	} else {
-		wantUploads(t, p, 2<<20)
-	}
-}
-
-// wantUploads needs a limit of 2.
-func wantUploads(t *testing.T, p *proxy, size int) {
+	const size = 2 << 20
 	u, body := newUser(p), strings.Repeat("x", size)
 	for header, body := range map[string]string{
 		fmt.Sprint("Content-Length: ", size): body,

@@ -26,12 +26,9 @@ func (m Manual) Block(name string) (string, error) {
 	return "", fmt.Errorf("the manual has no block named %q", name)
 }
 
-// Ceiling returns the [Config.Edits] that add the manual's per-address ceiling, or nil for Caddy, which has none.
+// Ceiling returns the [Config.Edits] that add the manual's per-address ceiling, or nil if the program has none.
 func (m Manual) Ceiling(program string) ([]string, error) {
 	switch program {
-	case "nginx":
-		block, err := m.Block("ceiling.conf")
-		return []string{"  upstream rlstore {", block + "  upstream rlstore {"}, err
 	case "haproxy":
 		block, err := m.Block("ceiling.cfg")
 		return []string{"  bind :8080\n", "  bind :8080\n" + block}, err

@@ -27,10 +27,11 @@ type Config struct {
 	Nodes   []string // the addresses of three nodes, or the address of one edge
 	CA      string   // a path; empty if the nodes have no certificates
 	Token   string
-	Policy  string // replaces "web"
+	Policy  string // replaces "site,web"
 
 	Edits []string // pairs of old and new text, applied first; each old text must occur in some file
 	Env   []string
+	Args  []string // more arguments for the program
 }
 
 var arguments = map[string][]string{
@@ -43,10 +44,6 @@ var arguments = map[string][]string{
 
 // withoutTLS has the edits for a cluster without certificates.
 var withoutTLS = map[string][]string{
-	"nginx": {
-		"$rlstore_scheme https;", "$rlstore_scheme http;",
-		"proxy_ssl_verify on;", "", "proxy_ssl_trusted_certificate /etc/rlstore/ca.crt;", "",
-	},
 	"caddy":   {"tls_trusted_ca_certs /etc/rlstore/ca.crt", "", "tls_server_name node.rlstore", "", "tls_timeout 1s", ""},
 	"haproxy": {"setenv RLSTORE_TLS_CA /etc/rlstore/ca.crt", ""},
 }
@@ -64,7 +61,7 @@ func (c Config) Start() (*process.Process, error) {
 	if c.CA == "" {
 		scheme = "http://"
 	}
-	cmd := exec.Command(c.Program, arguments[c.Program]...)
+	cmd := exec.Command(c.Program, slices.Concat(arguments[c.Program], c.Args)...)
 	cmd.Dir = c.Dir
 	cmd.Env = append([]string{"HOME=" + c.Dir, "RLSTORE_ENDPOINTS=" + scheme + strings.Join(c.Nodes, ","+scheme)}, c.Env...)
 	if c.Token != "" {
@@ -116,13 +113,10 @@ func (c Config) localizer() *strings.Replacer {
 		":8080 {", ":"+port+" {\n\tbind 127.0.0.1",
 		":8080", c.Listen,
 		"listen 8080", "listen "+c.Listen,
-		"/v1/check/web", "/v1/check/"+c.Policy,
-		"$rlstore_policies web;", "$rlstore_policies "+c.Policy+";",
-		"rlstore web", "rlstore "+c.Policy,
-		"X-Rlstore-Token TOKEN", `X-Rlstore-Token "`+c.Token+`"`,
+		"site,web", c.Policy,
+		"# Caddyfile\n{", "{\n\tadmin off",
 		"/etc/rlstore/ca.crt", c.CA,
 		"/etc/traefik", c.Dir,
-		"/dev/shm", c.Dir,
 		"/usr/share/rlstore/proxies/"+c.Program, c.Dir,
 		"\nhttp {", "\nhttp {"+nginxPaths,
 	)

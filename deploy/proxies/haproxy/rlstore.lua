@@ -2,11 +2,12 @@
 -- HAProxy continues with the next rule if a script fails, so that rule must deny requests without the variable.
 
 local key_header, cors_origin, caches_denials, max_pending
-core.register_init(function() -- runs after every setenv, wherever it is in the configuration
-  key_header = os.getenv("RLSTORE_KEY_HEADER") or "X-Api-Key"
-  cors_origin = os.getenv("RLSTORE_CORS_ORIGIN")
-  caches_denials = os.getenv("RLSTORE_CACHE_DENIALS") ~= "off"
-  max_pending = tonumber(os.getenv("RLSTORE_MAX_PENDING") or 1000)
+core.register_init(function() -- runs after rlstore.cfg has set these
+  key_header = os.getenv("RLSTORE_LUA_KEY_HEADER")
+  cors_origin = os.getenv("RLSTORE_LUA_CORS_ORIGIN")
+  if cors_origin == "off" then cors_origin = nil end
+  caches_denials = os.getenv("RLSTORE_LUA_CACHE_DENIALS") ~= "off"
+  max_pending = tonumber(os.getenv("RLSTORE_LUA_MAX_PENDING"))
 end)
 
 local max_key_bytes = 8192
@@ -65,12 +66,17 @@ local function record(entry, status, headers)
   end
 end
 
--- Sends a check through rlstore.cfg. Returns the status, or nil if there was no response, and the headers to copy.
-local function send(check)
+local timeout_seconds = 10
+
+local function connect(address)
   local socket = core.tcp()
-  socket:settimeout(10)
-  if not socket:connect("abns@rlstore") then return nil, {} end
-  socket:send(check)
+  socket:settimeout(timeout_seconds)
+  return socket:connect(address) and socket
+end
+
+-- Sends a HEAD request. Returns the status, or nil if there was no response, and the headers to copy.
+local function exchange(socket, request)
+  socket:send(request)
   local function read() return socket:receive("*l") or "" end
   local status, headers = tonumber(read():match("^HTTP/1.1 (%d+)") or ""), {}
   for line in read do
@@ -78,18 +84,73 @@ local function send(check)
     if not name then break end
     if copied_headers[name:lower()] then headers[name:lower()] = value end
   end
+  return status, headers
+end
+
+-- A check's two connections to rlstore.cfg count toward the global maxconn, so they would wait behind new visitors once
+-- it is reached. Each thread therefore reserves a few connections at startup. They belong to tasks, because HAProxy
+-- abandons an action if its visitor resets the connection.
+local reserved_connections = 4
+local jobs = {} -- checks that wait for a reserved connection
+
+local function serve_jobs(socket)
+  local ping, pinged_at = "HEAD /ping HTTP/1.1\r\nHost: node.rlstore\r\n\r\n", nil
+  while true do
+    if pinged_at ~= core.now().sec then
+      pinged_at = core.now().sec
+      if not exchange(socket, ping) then return end
+    end
+    local job = table.remove(jobs, 1)
+    if not job then
+      core.msleep(10) -- HAProxy 2.6 can't wake a task
+    elseif core.now().sec < job.deadline then
+      job.status, job.headers = exchange(socket, job.check)
+      if not job.status then return end
+    end
+  end
+end
+
+for _ = 1, reserved_connections do
+  core.register_task(function()
+    while true do
+      local socket = connect("abns@rlstore-nodes")
+      if socket then
+        serve_jobs(socket)
+        socket:close()
+      end
+      core.msleep(100)
+    end
+  end)
+end
+
+-- Reports whether a new connection might not be accepted. The margin covers connections that are about to be.
+local function is_near_maxconn()
+  local info = core.get_info()
+  return info.Maxconn - info.CurrConns < math.min(info.Maxconn / 2, 256)
+end
+
+-- Sends a check through rlstore.cfg, and returns the result of exchange.
+local function send(check)
+  if is_near_maxconn() then
+    local job = {check = check, deadline = core.now().sec + timeout_seconds}
+    table.insert(jobs, job)
+    while not job.headers and core.now().sec < job.deadline do core.msleep(2 + #jobs // 10) end
+    return job.status, job.headers or {}
+  end
+  local socket = connect("abns@rlstore")
+  if not socket then return nil, {} end
+  local status, headers = exchange(socket, check)
   socket:close() -- if the other side closed first, HAProxy would collect all of Lua's garbage for each request
   return status, headers
 end
 
-local function decide(txn, check)
-  local visitor = txn.c:sha1(check) -- covers everything that the check sends
+local function decide(txn, visitor, check)
   local entry = entry_of(visitor)
   if entry.denial then return 429, entry.denial end
   if entry.previous_denial and entry.pending >= max_pending_in_flood then return 429, entry.previous_denial end
   -- If one visitor fills the queue, there is still room for the others.
   local queue_size = entry.pending < 4 and max_pending * 1.25 or max_pending
-  if txn.f:fe_conn("rlstore_checks") >= queue_size then return nil, {} end
+  if txn.f:fe_conn("rlstore_checks") + #jobs >= queue_size then return nil, {} end
 
   entry.pending = entry.pending + 1
   local status, headers = send(check)
@@ -130,6 +191,13 @@ local function prepare_request(txn, key, address)
   if wants_websocket then txn.http:req_add_header("Upgrade", "websocket") end
 end
 
+-- Returns an IPv6 address's /64 network, which nodes treat as one address. IPv4 addresses stay, even as ::ffff:1.2.3.4.
+local function network_of(address)
+  local _, colons = address:gsub(":", "")
+  local expanded = address:gsub("::", ":" .. string.rep("0:", 8 - colons))
+  return not address:find("%.") and expanded:match("^%x*:%x+:%x+:%x+") or address
+end
+
 local function is_preflight(txn)
   return txn.sf:method() == "OPTIONS" and txn.sf:req_fhdr("Access-Control-Request-Method") ~= ""
 end
@@ -147,8 +215,10 @@ core.register_action("rlstore", {"http-req"}, function(txn, policies)
     return respond(txn, 400, "The API key is too long or contains a control character.\n")
   end
 
-  local status, headers = decide(txn, "HEAD /v1/check/" .. policies .. " HTTP/1.1\r\nHost: node.rlstore\r\n" ..
-    "X-Forwarded-For: " .. address .. "\r\n" .. key_header .. ": " .. key .. "\r\n\r\n")
+  local check = "HEAD /v1/check/" .. policies .. " HTTP/1.1\r\nHost: node.rlstore\r\n" ..
+    "X-Forwarded-For: " .. address .. "\r\n" .. key_header .. ": " .. key .. "\r\n\r\n"
+  local visitor = txn.c:sha1(policies .. " " .. network_of(address) .. " " .. key)
+  local status, headers = decide(txn, visitor, check)
   if status == 429 then
     return respond(txn, 429, "Too many requests. Try again later.\n", headers)
   elseif status == 403 then
@@ -166,8 +236,8 @@ end, 1)
 core.register_action("rlstore_headers", {"http-res"}, function(txn)
   local limit = txn:get_var("txn.rlstore_limit") or ""
   if limit ~= "" then
-    txn.http:res_set_header("RateLimit", limit)
-    txn.http:res_set_header("RateLimit-Policy", txn:get_var("txn.rlstore_limit_policy"))
+    txn.http:res_add_header("RateLimit", limit)
+    txn.http:res_add_header("RateLimit-Policy", txn:get_var("txn.rlstore_limit_policy"))
   end
   if cors_origin then txn.http:res_add_header("Access-Control-Expose-Headers", exposed_headers) end
 end)

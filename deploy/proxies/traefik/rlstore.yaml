@@ -8,6 +8,7 @@ http:
     rlstore:
       entryPoints: [rlstore]
       rule: "PathPrefix(`/v1/check/`)"
+      priority: 2000000000 # or a router without entryPoints could answer the check with the application's 200
       middlewares: [rlstore-in-flight, rlstore-token]
       service: rlstore
 
@@ -15,9 +16,11 @@ http:
     rlstore-in-flight: {inFlightReq: {amount: {{ $pending }}}}
     rlstore-token:
       headers:
-        accessControlAllowOriginList: ["{{ $origin }}"]
-        accessControlExposeHeaders: [RateLimit, RateLimit-Policy, Retry-After]
         customRequestHeaders: {X-Rlstore-Token: '{{ env "RLSTORE_TOKEN" }}'}
+        # Applies only if your forwardAuth sends the Origin header.
+        accessControlAllowOriginListRegex: ['^{{ regexQuoteMeta $origin | replace "\\*" ".+" }}$']
+        accessControlExposeHeaders: [RateLimit, RateLimit-Policy, Retry-After]
+    # Answers preflights, on the routers that list it.
     rlstore-preflight:
       headers:
         accessControlAllowOriginList: ["{{ $origin }}"]

@@ -1,22 +1,18 @@
 # routes.yaml
 http:
   routers:
-    app: {entryPoints: [web], rule: "PathPrefix(`/`)", middlewares: [limit, rlstore-http], service: app}
-    websockets:
-      entryPoints: [web]
-      rule: "PathPrefix(`/`) && HeaderRegexp(`Upgrade`, `(?i)^websocket$`)"
-      middlewares: [limit, rlstore-websocket]
+    app: {entryPoints: [web], rule: "PathPrefix(`/`)", middlewares: [limit]}
+    app-http: {parentRefs: [app], rule: "PathPrefix(`/`)", middlewares: [rlstore-http], service: app}
+    app-websockets:
+      parentRefs: [app]
+      rule: "HeaderRegexp(`Upgrade`, `(?i)^websocket$`)"
+      middlewares: [rlstore-websocket]
       service: app
-    preflights:
-      entryPoints: [web]
-      rule: "Method(`OPTIONS`) && HeaderRegexp(`Access-Control-Request-Method`, `.`)"
-      middlewares: [rlstore-preflight]
-      service: noop@internal
   middlewares:
     limit:
       forwardAuth:
-        address: http://127.0.0.1:8090/v1/check/web
-        authRequestHeaders: [X-Api-Key, Origin]
+        address: http://127.0.0.1:8090/v1/check/site,web
+        authRequestHeaders: [X-Api-Key]
         trustForwardHeader: false
         maxResponseBodySize: 4096
   services:
