@@ -88,10 +88,14 @@ func TestTheReverseProxy(t *testing.T) {
 		"limits preflights":                  testPreflightsAreLimitedByAddress,
 		"bills nothing that was undelivered": testAnUndeliveredRequestIsNotBilled,
 		"repeats a crash only once":          testACrashIsRepeatedOnlyOnce,
+		"passes on an early response":        testAnEarlyResponseArrives,
 		"uses Unix sockets":                  testUnixSockets,
 		"never reads a body as a request":    testAnUnreadBodyEndsTheConnection,
 	} {
-		t.Run(name, func(t *testing.T) { test(t, h) })
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(t, h)
+		})
 	}
 }
 
@@ -134,8 +138,9 @@ func testOnlyWhatWasCheckedPasses(t *testing.T, h home) {
 	} {
 		p := startProxied(t, h.url, proxy.Config{Policies: "ample", Trust: []string{trust}}, showRequest)
 		got := sendRaw(t, p.addr, "GET / HTTP/1.1", "Host: h", "X-Api-Key: k", "X_Api.Key: forged", "Upgrade: h2c",
-			"Connection: Upgrade, X-Api-Key, X-Real-IP", "X-Forwarded-For: 192.0.2.9, 192.0.2.1", "X-Forwarded-Proto: https",
-			"X_Forwarded_For: 192.0.2.9", "X-Real-IP: 192.0.2.9", "X_Real_IP: 192.0.2.9", "Forwarded: for=192.0.2.9")
+			"Connection: Upgrade, X-Api-Key, X-Real-IP", "X-Forwarded-For: 192.0.2.9, 192.0.2.1",
+			"X-Forwarded-Proto: https", "X_Forwarded_For: 192.0.2.9",
+			"X-Real-IP: 192.0.2.9", "X_Real_IP: 192.0.2.9", "Forwarded: for=192.0.2.9")
 		testutil.Equal(t, "trusting "+trust, got.body, "app: GET /\r\nHost: h\r\nX-Api-Key: k\r\n"+want)
 	}
 }
@@ -265,6 +270,23 @@ func testACrashIsRepeatedOnlyOnce(t *testing.T, h home) {
 	testutil.Between(t, "crashes", crashes.Load(), 1, 2)
 }
 
+func testAnEarlyResponseArrives(t *testing.T, h home) {
+	p := startProxied(t, h.url, proxy.Config{Policies: "ample"}, func(w http.ResponseWriter, _ *http.Request) {
+		conn, _, _ := http.NewResponseController(w).Hijack()
+		io.WriteString(conn, "HTTP/1.1 401 Unauthorized\r\nContent-Length: 0\r\n\r\n")
+		conn.Close() // with unread data, which resets the connection
+	})
+	upload := make([]byte, 4<<20)
+	for range 20 {
+		conn := dial(t, p.addr, fmt.Sprintf("POST / HTTP/1.1\r\nHost: h\r\nContent-Length: %d\r\n\r\n", len(upload)))
+		go conn.Write(upload)
+		res, err := http.ReadResponse(bufio.NewReader(conn), nil)
+		testutil.Must(t, err)
+		testutil.Equal(t, "the status", res.StatusCode, 401)
+		conn.Close()
+	}
+}
+
 func testUnixSockets(t *testing.T, h home) {
 	dir, err := os.MkdirTemp("", "") // a socket's path must be short
 	testutil.Must(t, err)
@@ -274,7 +296,8 @@ func testUnixSockets(t *testing.T, h home) {
 	app := &http.Server{Handler: http.HandlerFunc(showRequest)}
 	go app.Serve(l)
 	context.AfterFunc(t.Context(), func() { app.Close() })
-	p := startProxied(t, h.url, proxy.Config{Policies: "ample", Addr: "unix:" + dir + "/edge", To: "unix:" + dir + "/app"}, nil)
+	config := proxy.Config{Policies: "ample", Addr: "unix:" + dir + "/edge", To: "unix:" + dir + "/app"}
+	p := startProxied(t, h.url, config, nil)
 	got := sendRaw(t, p.addr, "GET / HTTP/1.0", "X-Forwarded-For: 192.0.2.1")
 	testutil.Contains(t, "the request", got.body, "X-Real-Ip: 192.0.2.1")
 	testutil.Equal(t, "without the header", sendRaw(t, p.addr, "GET / HTTP/1.0").status, 500)

@@ -67,8 +67,8 @@ func (ps Proxies) CallerKey(peer string, onUnixSocket bool, forwardedFor []strin
 }
 
 // Caller returns the address of whoever has sent a request, which came from peer with these values of X-Forwarded-For.
-// It reads them from right to left, up to the first address that is not a trusted proxy. A peer on a Unix socket is one.
-// isForwarded is false if the result is the peer's own address.
+// It reads them from right to left, up to the first address that is not a trusted proxy. A peer on a Unix socket is
+// one. isForwarded is false if the result is the peer's own address.
 func (ps Proxies) Caller(peer string, onUnixSocket bool, forwardedFor []string) (ip netip.Addr, isForwarded bool) {
 	ip, hops := Parse(peer), strings.Join(forwardedFor, ",")
 	for ps.Contains(ip) || !ip.IsValid() && onUnixSocket {

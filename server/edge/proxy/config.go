@@ -81,8 +81,8 @@ func parseTarget(to string) (network, address string, err error) {
 	}
 	u, err := url.Parse(to)
 	if err != nil || u.Port() == "" || strings.TrimSuffix(to, "/") != "http://"+u.Host {
-		return "", "", errors.New("--proxy-to must be http://HOST:PORT or unix:PATH, without TLS, a login or a URL path; " +
-			"use one like http://127.0.0.1:3000")
+		return "", "", errors.New("--proxy-to must be http://HOST:PORT or unix:PATH, " +
+			"without TLS, a login or a URL path; use one like http://127.0.0.1:3000")
 	}
 	return "tcp", u.Host, nil
 }

@@ -7,48 +7,18 @@ import (
 	"net"
 	"net/http"
 	"net/http/httputil"
-	"net/url"
 	"strings"
 	"sync"
 	"time"
 )
 
-const (
-	dialTimeout = 5 * time.Second
-	// reuseWithin is shorter than any common application's idle timeout, such as Gunicorn's 2 s. If the application
-	// closed a connection first, a POST could get lost.
-	reuseWithin  = time.Second
-	maxIdleConns = 1024
-	// flushEvery applies to responses of a known length, which then usually need one write. Others never wait.
-	flushEvery = 10 * time.Millisecond
-)
+// flushEvery applies to responses of a known length, which then usually need one write. Others never wait.
+const flushEvery = 10 * time.Millisecond
 
 // exchangeKey finds the *exchange in the context of a forwarded request.
 type exchangeKey struct{}
 
 func exchangeOf(r *http.Request) *exchange { return r.Context().Value(exchangeKey{}).(*exchange) }
-
-func newTransport(network, address string) *http.Transport {
-	dialer := net.Dialer{Timeout: dialTimeout}
-	t := &http.Transport{
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return dialer.DialContext(ctx, network, address)
-		},
-		DisableCompression: true, MaxIdleConnsPerHost: maxIdleConns, IdleConnTimeout: reuseWithin,
-		ExpectContinueTimeout: time.Second, // the application may refuse an upload before it begins
-	}
-	// The transport repeats a GET whenever a reused connection fails, so one that crashes a worker would run on every
-	// idle connection. Proxy is called before each attempt, and makes the second one use a new connection.
-	t.Proxy = func(r *http.Request) (*url.URL, error) {
-		x := exchangeOf(r)
-		if x.wasSent {
-			t.CloseIdleConnections()
-		}
-		x.wasSent = true
-		return nil, nil
-	}
-	return t
-}
 
 func newForwarder(transport *http.Transport, errorLog *log.Logger) *httputil.ReverseProxy {
 	return &httputil.ReverseProxy{

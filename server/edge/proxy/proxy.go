@@ -90,7 +90,7 @@ func (x *exchange) check() bool {
 	}
 	if problem := x.verdict.Problem; problem != nil {
 		x.checkLog.Do(func() { x.log.Error("cannot check a request", "error", problem) })
-		if status < http.StatusInternalServerError { // a 401 or 404 is about our token or policy, not the visitor's page
+		if status < http.StatusInternalServerError { // a 401 or 404 is about our token or policy, not the page
 			status = http.StatusServiceUnavailable
 		}
 	}

@@ -25,8 +25,9 @@ func TestNoSpellingOfAPathAvoidsARoute(t *testing.T) {
 			"/api/search%3F", "/api/%20search", "/api/se%61rch%00", "/api/ſearch", "http://other.example/api/search",
 		},
 		"site": {
-			"/", "/api", "/search", "/api/searches", "/v2/api/search", "/page?next=/../api/search", "/page;jsessionid=1",
-			"/a//b", "/search/../api", "/.well-known/api/search", "/100%25", "/my%20api/search", "*",
+			"/", "/api", "/search", "/api/searches", "/v2/api/search", "/page?next=/../api/search",
+			"/page;jsessionid=1", "/a//b", "/search/../api", "/.well-known/api/search", "/100%25",
+			"/my%20api/search", "*",
 		},
 	} {
 		for _, target := range targets {
@@ -40,8 +41,8 @@ func TestNoSpellingOfAPathAvoidsARoute(t *testing.T) {
 func TestARouteNeverLiftsALimit(t *testing.T) {
 	rs := mustRoutes(t, "site,web", "/api=api /api/search=search", "/export=export,web")
 	for path, want := range map[string]string{
-		"/": "site,web", "/api.json": "site,web,api", "/api/search": "site,web,api,search", "/export": "site,export,web",
-		"/export/../api": "site,api,export,web",
+		"/": "site,web", "/api.json": "site,web,api", "/api/search": "site,web,api,search",
+		"/export": "site,export,web", "/export/../api": "site,api,export,web",
 	} {
 		testutil.Equal(t, path, strings.Join(rs.policiesFor(path), ","), want)
 	}

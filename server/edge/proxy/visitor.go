@@ -31,7 +31,7 @@ func parseTrust(list []string) (trust, error) {
 			return t, fmt.Errorf("--proxy-trust: %q is not a network; list some like 10.0.0.0/8, or only none", text)
 		}
 		if network.Bits() == 0 {
-			return t, fmt.Errorf("--proxy-trust: %s would let any visitor forge an address; list only your proxies", text)
+			return t, fmt.Errorf("--proxy-trust: %s would let anyone forge an address; list only your proxies", text)
 		}
 		t.proxies = append(t.proxies, network)
 	}
