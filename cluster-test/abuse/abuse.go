@@ -1,6 +1,6 @@
 // Package abuse defines a table of abusive visitors and checks one invariant for each: whatever a visitor sends, the
-// application serves it no more than its limit, and other visitors are unaffected. The tests for the proxies and for
-// examples/application run this table.
+// application serves it no more than its limit, and other visitors are unaffected. The tests for the proxies, the edge
+// and examples/application run this table.
 package abuse
 
 import (
