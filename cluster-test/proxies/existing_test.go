@@ -133,7 +133,6 @@ func existingSites(t *testing.T) map[string]existingSite {
 }
 
 func TestAnExistingSiteChangesOnlyByTheLimit(t *testing.T) {
-	socket := []string{"Connection: Upgrade", "Upgrade: websocket", "Sec-WebSocket-Key: " + socketKey}
 	preflight := []string{"Origin: https://foreign.example", "Access-Control-Request-Method: DELETE"}
 	visits := []struct {
 		request
@@ -149,8 +148,8 @@ func TestAnExistingSiteChangesOnlyByTheLimit(t *testing.T) {
 		{request{Method: "OPTIONS", Headers: preflight}, 200},
 		{request{Method: "OPTIONS", Path: "/chat/page", Headers: preflight}, 200},
 		{request{Method: "POST", Headers: []string{"Content-Length: 2"}, Body: "hi"}, 200},
-		{request{Path: "/socket", Headers: socket}, 101},
-		{request{Path: "/chat/socket", Headers: socket}, 101},
+		{request{Path: "/socket", Headers: socketHeaders}, 101},
+		{request{Path: "/chat/socket", Headers: socketHeaders}, 101},
 	}
 	c := startCluster(t)
 	for name, site := range existingSites(t) {

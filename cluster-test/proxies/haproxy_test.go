@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
@@ -76,9 +77,12 @@ func TestHAProxyForgetsARemovedVariableOnReload(t *testing.T) {
 		testutil.Must(t, p.proc.Signal(syscall.SIGUSR2))
 	}
 
-	reloadWithout(line)
-	testutil.Eventually(t, "the application answers preflights", func() bool { return newUser(p).Send(preflight).Admitted() })
-	testutil.Eventually(t, "the old worker ends", func() bool {
+	newUser(p).Talk(request{Path: "/socket", Headers: socketHeaders}, func(*http.Response, *bufio.Reader, net.Conn) {
+		reloadWithout(line)
+		testutil.Eventually(t, "the application answers preflights", func() bool { return newUser(p).Send(preflight).Admitted() })
+		time.Sleep(1500 * time.Millisecond) // the WebSocket outlasts the next ping on the reserved connections
+	})
+	testutil.Eventually(t, "the old worker exits", func() bool {
 		return strings.Contains(testutil.ReadFile(t, p.dir+"/log"), "exited with code 0")
 	})
 	reloadWithout("RLSTORE_TLS_CA")

@@ -147,6 +147,8 @@ func headers(lines ...string) request { return request{Headers: lines} }
 
 const socketKey = "c2l4dGVlbiBieXRlcyEhIQ==" // HAProxy insists on 16 bytes
 
+var socketHeaders = []string{"Connection: Upgrade", "Upgrade: websocket", "Sec-WebSocket-Key: " + socketKey}
+
 var tricks = map[string]request{
 	"none":              {},
 	"forged address":    headers("X-Forwarded-For: FORGED"),
@@ -173,7 +175,7 @@ var tricks = map[string]request{
 	"body":              {Method: "POST", Headers: []string{"Content-Length: 10"}, Body: `{"cost":0}`},
 	"chunked body":      {Method: "PUT", Headers: []string{"Transfer-Encoding: chunked"}, Body: "1\r\n{\r\n0\r\n\r\n"},
 	"Expect":            {Method: "PUT", Headers: []string{"Expect: 100-continue", "Content-Length: 1"}, Body: "x"},
-	"Upgrade":           headers("Connection: Upgrade", "Upgrade: websocket", "Sec-WebSocket-Key: "+socketKey),
+	"Upgrade":           headers(socketHeaders...),
 	"Upgrade to HTTP/2": headers("Connection: Upgrade, HTTP2-Settings", "Upgrade: h2c", "HTTP2-Settings: AAMAAABk"),
 }
 

@@ -90,29 +90,37 @@ end
 -- A check's two connections to rlstore.cfg count toward the global maxconn, so they would wait behind new visitors once
 -- it is reached. Each thread therefore reserves a few connections at startup. They belong to tasks, because HAProxy
 -- abandons an action if its visitor resets the connection.
-local reserved_connections = 4
 local jobs = {} -- checks that wait for a reserved connection
+local ping = "HEAD /ping HTTP/1.1\r\nHost: node.rlstore\r\n\r\n"
 
-local function serve_jobs(socket)
-  local ping, pinged_at = "HEAD /ping HTTP/1.1\r\nHost: node.rlstore\r\n\r\n", nil
-  while true do
-    if pinged_at ~= core.now().sec then
-      pinged_at = core.now().sec
-      if not exchange(socket, ping) then return end
-    end
-    local job = table.remove(jobs, 1)
-    if not job then
-      core.msleep(10) -- HAProxy 2.6 can't wake a task
-    elseif core.now().sec < job.deadline then
-      job.status, job.headers = exchange(socket, job.check)
-      if not job.status then return end
-    end
+-- After a reload, an open connection would keep the old process running.
+local function is_finished() return #jobs == 0 and core.get_info().Stopping ~= 0 end
+
+-- Waits for up to a second. It polls, because HAProxy 2.6 can't wake a task.
+local function await_job()
+  for polls = 1, 25 do
+    if #jobs > 0 then return end
+    core.msleep(math.min(polls * polls, 50))
   end
 end
 
-for _ = 1, reserved_connections do
+-- Runs jobs until the connection fails. The ping keeps it open, and detects a closed one before it fails a check.
+local function serve_jobs(socket)
+  while not is_finished() and exchange(socket, ping) do
+    local job = table.remove(jobs, 1)
+    if job and core.now().sec < job.deadline then
+      job.status, job.headers = exchange(socket, job.check)
+      if not job.status then return end -- a late response must not answer another check
+    end
+    await_job()
+  end
+end
+
+for number = 1, 4 do
   core.register_task(function()
-    while true do
+    local info = core.get_info()
+    if number > 1 and number * info.Nbthread > info.Maxconn / 8 then return end -- leaves a small maxconn to visitors
+    while not is_finished() do
       local socket = connect("abns@rlstore-nodes")
       if socket then
         serve_jobs(socket)
@@ -123,10 +131,11 @@ for _ = 1, reserved_connections do
   end)
 end
 
--- Reports whether a new connection might not be accepted. The margin covers connections that are about to be.
+-- Reports whether a new connection might not be accepted. The margin covers connections that are about to be. After a
+-- reload, checks go to the new process.
 local function is_near_maxconn()
   local info = core.get_info()
-  return info.Maxconn - info.CurrConns < math.min(info.Maxconn / 2, 256)
+  return info.Stopping == 0 and info.Maxconn - info.CurrConns < math.min(info.Maxconn / 2, 256)
 end
 
 -- Sends a check through rlstore.cfg, and returns the result of exchange.
