@@ -46,6 +46,7 @@ func (o *outage) ways(programs []program) []way {
 	ways := []way{
 		{"Go's middleware", "Go", func() taker { return o.middleware(client.Closed) }},
 		{"Envoy's service", envoyRow, o.envoyService},
+		{"an edge's reverse proxy", "an edge as a reverse proxy", o.reverseProxy},
 	}
 	for _, p := range programs {
 		if p.name != "go" {
@@ -111,6 +112,22 @@ func (o *outage) edge() (httpAddr, redisAddr, token string) {
 	}
 	o.run(nil, args...)
 	return httpAddr, redisAddr, ""
+}
+
+// reverseProxy has a route for each policy. The policy that it checks for all requests never denies one.
+func (o *outage) reverseProxy() taker {
+	app := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	o.Cleanup(app.Close)
+	addr := process.FreeAddr()
+	args := []string{
+		"edge", "--http-addr", process.FreeAddr(), "--proxy-addr", addr, "--proxy-to", app.URL,
+		"--proxy-policies", "site", "--proxy-route", "/closed=closed /open=open /local=local /other=other",
+	}
+	if o.isTotal() {
+		args = append(args, "--fail-open", "site,open")
+	}
+	o.run(nil, args...)
+	return func(policy, key string) string { return ask(addr+"/"+policy, "", http.Header{"User": {key}}) }
 }
 
 func (o *outage) envoyService() taker {

@@ -119,6 +119,10 @@ func prepareOutage(t *testing.T, down int) *outage {
 			Limits: []api.Limit{{Algorithm: api.AlgorithmFixedWindow, Rate: 3, Per: api.Month, Keep: 1}},
 		}, nil)
 	}
+	o.must(t, "PUT", "/v1/policies/site", api.Policy{
+		Name: "site", OnUnavailable: "open", Check: &api.Check{Key: []string{"header:User"}},
+		Limits: []api.Limit{{Algorithm: api.AlgorithmFixedWindow, Rate: 1000, Per: api.Month}},
+	}, nil)
 	var created struct{ Token string }
 	o.must(t, "POST", "/v1/tokens", api.NewToken{Name: "callers", Role: api.RoleTake}, &created)
 	o.token = created.Token
