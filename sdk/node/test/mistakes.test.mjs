@@ -206,6 +206,23 @@ test("a customer who hangs up on a stream pays the estimate", async (t) => {
   assert.equal(await used("stream"), 900);
 });
 
+test("a customer who hangs up on a hijacked Fastify reply pays the estimate", async (t) => {
+  const settled = gate();
+  const app = Fastify({ forceCloseConnections: true }).get("/", (request, reply) => {
+    async function* model() {
+      yield "the whole answer";
+      while (!reply.raw.destroyed) await sleep(5);
+      yield "[DONE]";
+    }
+    reply.hijack();
+    client.withReservation("api", "hijack", { cost: 900 }, () => pipeline(model(), reply.raw)).catch(settled.open);
+  });
+  t.after(() => app.close());
+  await (await fetch(await app.listen({ host: "127.0.0.1", port: 0 }))).body.cancel();
+  await settled;
+  assert.equal(await used("hijack"), 900);
+});
+
 test("an abort keeps the estimate and other errors refund it, unless onFailure is set", async () => {
   const aborted = () => sleep(1000, 0, { signal: AbortSignal.abort() });
   const failed = () => Promise.reject(new Error("the model has failed"));

@@ -94,7 +94,7 @@ func (f *Files) read() (docs []Document, err error) {
 		errs = append(errs, fmt.Errorf("%w; check RUNTIME_ROOT", err))
 	}
 	if docs == nil && errs == nil && !f.AllowEmpty {
-		return nil, fmt.Errorf("%s has no files, so all requests would be allowed; "+
+		return nil, fmt.Errorf("%s has no files, so no rules were loaded from it; "+
 			"check RUNTIME_ROOT, or set HEALTHY_WITH_AT_LEAST_ONE_CONFIG_LOADED=false", f.Dir)
 	}
 	return docs, errors.Join(errs...)

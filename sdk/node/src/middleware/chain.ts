@@ -238,7 +238,8 @@ export class Limiter<Args extends unknown[]> {
     if (key) return key;
     const advice = "read X-Forwarded-For with clientAddress (see docs/client-ip.md)";
     if (address?.includes(",")) throw new SetupError("address-list", `the address function returns a list; ${advice}`);
-    this.#warn(`requests with neither a key nor an IP address share the key "${UNKNOWN_SENDER}"; ${advice}`);
+    this.#warn(`requests with neither a key nor an IP address share the key "${UNKNOWN_SENDER}"; ` +
+      `make your proxy set X-Forwarded-For, or if it does, ${advice}`);
     return UNKNOWN_SENDER;
   }
 }
