@@ -1,13 +1,16 @@
 package rlhttp_test
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rlhttp"
 	"github.com/rlstore/rlstore/client/rltest"
@@ -142,6 +145,47 @@ func TestAnAddressIsNotBilledInPlaceOfACustomer(t *testing.T) {
 			testutil.Must(t, err)
 			for _, l := range state.Limits {
 				testutil.Equal(t, "the address's use of "+l.Name, l.Used, 0)
+			}
+		})
+	}
+}
+
+// countsExplains is a client that counts its calls of Explain.
+type countsExplains struct {
+	*client.Client
+	calls int
+}
+
+func (c *countsExplains) Explain(ctx context.Context, policy, key string, cost int64,
+	opts ...client.TakeOption) (api.Explanation, error) {
+	c.calls++
+	return c.Client.Explain(ctx, policy, key, cost, opts...)
+}
+
+func TestRequestsWithoutAKeyShareOneCheck(t *testing.T) {
+	for name, tc := range map[string]struct {
+		fields string
+		outage rltest.Outage
+		status int
+	}{
+		"healthy":      {"mode: strict", rltest.Healthy, 400},
+		"failing open": {"on_unavailable: open", rltest.NoLeader, 200},
+		"soft":         {"mode: soft", rltest.NoLeader, 400},
+	} {
+		t.Run(name, func(t *testing.T) {
+			store := rltest.New(t, "{name: plans, limits: [{rate: 100, per: month, keep: 2}], "+tc.fields+"}")
+			c := &countsExplains{Client: store.Client(client.WithTimeout(500 * time.Millisecond))}
+			h := rlhttp.New(c, "plans", rlhttp.WithKey(rlhttp.ByHeader("X-User")), rlhttp.WithAnonymous(rlhttp.ByIP()),
+				logTo(new(string)))(hello)
+			wantStatus(t, get(h, "X-User", "ann"), 200)
+			wantStatus(t, get(h), 400)
+			store.SetOutage(tc.outage)
+			c.calls = 0
+			for range 5 {
+				wantStatus(t, get(h), tc.status)
+			}
+			if c.calls > 1 {
+				t.Errorf("5 requests made %d calls of Explain", c.calls)
 			}
 		})
 	}

@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
@@ -47,7 +48,19 @@ type Explainer interface {
 // Fallbacks stops a policy from billing an address in place of a customer whose key is missing, for example because
 // the middleware runs before authentication. Only a node has the policy, so it decides.
 type Fallbacks struct {
-	harmless sync.Map // policy name to the revision that has no bill for addresses
+	verdicts sync.Map // policy name to verdict
+}
+
+const (
+	checkTimeout = time.Second     // in an outage, a take from memory must not wait for the client's whole timeout
+	recheckAfter = 5 * time.Second // a refusal may come from a node that hasn't applied the latest edit
+)
+
+// verdict is the result of checking one policy revision.
+type verdict struct {
+	revision uint64
+	refusal  error
+	expires  time.Time // zero if the revision has no bill for addresses
 }
 
 // check returns an error if an anonymous charge must be undone. If the node can't tell, the charge stays.
@@ -56,24 +69,33 @@ func (f *Fallbacks) check(ctx context.Context, c *Charge) error {
 	if len(own.Budgets) > 0 {
 		own = &own.Budgets[0]
 	}
-	mayBeBilled := c.Decision.Receipt != "" || c.permit != nil
+	mayBeBilled := own.Source != api.SourceOpen && (c.Decision.Receipt != "" || c.permit != nil)
 	isAddress := func() bool { return clientip.Parse(strings.TrimSuffix(r.Key, "/64")).IsValid() }
 	explainer, canExplain := r.Taker.(Explainer)
 	if !mayBeBilled || !canExplain || !isAddress() {
 		return nil
 	}
-	if revision, _ := f.harmless.Load(r.Policy); revision == own.PolicyRevision {
-		return nil
+	cached, _ := f.verdicts.Load(r.Policy)
+	v, ok := cached.(verdict)
+	if !ok || v.revision != own.PolicyRevision {
+		v = verdict{revision: own.PolicyRevision}
+	} else if v.expires.IsZero() || time.Now().Before(v.expires) {
+		return v.refusal
 	}
+
+	// Other requests share the verdict, so this request's sender must not be able to cancel the call.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), checkTimeout)
+	defer cancel()
 	asFallback := option.Func(func(item *batcher.Item) { item.IsFallback = true })
 	explanation, err := explainer.Explain(ctx, r.Policy, r.Key, 1, client.Anonymous(), asFallback)
-	if isKeyRequired(err) {
-		return err
-	}
+	v.expires = time.Now().Add(recheckAfter)
 	if err == nil {
-		f.harmless.Store(r.Policy, explanation.PolicyRevision)
+		v = verdict{revision: explanation.PolicyRevision}
+	} else if isKeyRequired(err) {
+		v.refusal = err
 	}
-	return nil
+	f.verdicts.Store(r.Policy, v)
+	return v.refusal
 }
 
 func isKeyRequired(err error) bool {
