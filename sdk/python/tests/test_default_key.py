@@ -1,12 +1,15 @@
 """What each adapter does with a request that has no key."""
 
 import asyncio
+import socket
+import struct
 from unittest import mock
 
 import fastapi
 import flask
 import httpx
 import pytest
+import uvicorn
 from test_chains import ONE_AT_A_TIME
 
 import rlstore
@@ -87,6 +90,38 @@ def test_a_unix_socket_is_one_trusted_proxy(site, policy):
     visit = site(policy(1))
     headers = ["192.0.2.1", "192.0.2.2", "192.0.2.66, 192.0.2.1", None]
     assert [visit("", header) for header in headers] == [200, 200, 429, 200]
+
+
+@pytest.mark.parametrize("is_wrapped", [False, True])
+def test_a_reset_connection_does_not_make_a_forged_header_trusted(endpoints, client, policy, is_wrapped):
+    def behind_cdn(scope):
+        peer, _ = scope.get("client") or (None, None)
+        return rlstore.client_address(peer, asgi.header(scope, "CF-Connecting-IP").decode(), ["10.0.0.0/8"])
+
+    async def run(listener):
+        async def app(scope, receive, send):
+            await limited(scope, (lambda: receive()) if is_wrapped else receive, send)
+            handled.set()
+
+        handled = asyncio.Event()
+        server = uvicorn.Server(uvicorn.Config(app, proxy_headers=False, lifespan="off", ws="none", log_config=None))
+        async with rlstore.AsyncClient(endpoints, timeout=30) as limiter:
+            limited = asgi.RateLimitMiddleware(fastapi.Response(), limiter, p, key=behind_cdn)
+            serving = asyncio.create_task(server.serve([listener]))
+            await asyncio.wait_for(handled.wait(), 30)
+            server.should_exit = True
+            await serving
+
+    p = policy(5)
+    body = "" if is_wrapped else "x" * 66_000  # uvicorn stops reading after 64 KiB, so it misses the reset
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 20)
+        with socket.create_connection(listener.getsockname()) as visitor:
+            visitor.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            head = f"POST / HTTP/1.1\r\nHost: a\r\nCF-Connecting-IP: {VISITOR}\r\nContent-Length: {len(body)}"
+            visitor.sendall(f"{head}\r\n\r\n{body}".encode())
+        asyncio.run(run(listener))
+    assert client.peek(p, VISITOR).remaining == 5
 
 
 @pytest.mark.parametrize("way", ["take", "permit", "also"])

@@ -42,13 +42,25 @@ class Inbox:
         """A later disconnect proves nothing: many middlewares send one after they have replayed a body."""
         return await self._look(1) and self.received == 1
 
+    async def confirms_reset(self) -> bool:
+        """Return whether a TCP request lacks a peer because of a reset, unlike one from a test client or a gateway."""
+        if self._is_disconnected() is not None:  # uvicorn reports the peer of every live connection
+            return True
+        for _ in range(ITERATIONS):  # until the server notices the reset, it would still deliver the request
+            await asyncio.sleep(0)
+        return await self.starts_with_disconnect()
+
     def is_known_to_have_left(self) -> bool:
-        """Ask uvicorn through Starlette's middlewares, without reading. With other servers, the answer is no."""
+        return self._is_disconnected() is True
+
+    def _is_disconnected(self) -> bool | None:
+        """Ask uvicorn through Starlette's middlewares, without reading. With other servers, the answer is None."""
         receive = _untraced(self._receive)
         while is_from_http_middleware(receive) and inspect.isfunction(receive):
             wrapped = inspect.getclosurevars(receive).nonlocals.get("wrapped_receive")
             receive = _untraced(getattr(getattr(wrapped, "__self__", None), "receive", None))
-        return getattr(getattr(receive, "__self__", None), "disconnected", False) is True
+        disconnected = getattr(getattr(receive, "__self__", None), "disconnected", None)
+        return disconnected if isinstance(disconnected, bool) else None
 
     async def has_disconnect(self) -> bool:
         return await self._look(self.received + READ_AHEAD)
