@@ -5,7 +5,7 @@ import type { ClientRateLimitInfo, Options, Store } from "express-rate-limit";
 import type { Client, ResetOptions } from "./client.js";
 import { setHeaders } from "./middleware/headers.js";
 import { addressKey, toKey } from "./middleware/keys.js";
-import { checkProxies, ipOf } from "./middleware/node-request.js";
+import { checkProxies, ipOf, SetupError } from "./middleware/node-request.js";
 import { performance } from "./timers.js";
 import type { Decision, LimitState, State } from "./types/decision.js";
 import { refundsOf, type Take, wasCharged } from "./types/refunds.js";
@@ -36,16 +36,21 @@ export function withPolicy(
     skipFailedRequests: false,
     skipSuccessfulRequests: false,
   };
-  // The store finds the network itself, because early releases of express-rate-limit 8 put all of ::ffff:0:0/96 in one.
-  if (usesOurNetworks(wanted)) overrides.keyGenerator = (request) => String(ipOf(request));
-  if (wanted.keyGenerator) return { ...wanted, ...overrides };
-  // Only `skip` receives the request before the take, also if `ipv6Subnet` needs the original key generator.
-  overrides.skip = async (request, response) => {
-    if (await wanted.skip?.(request, response)) return true;
-    checkProxies(request, request.ip);
-    if (usesOurNetworks(wanted) || request.ip === ipOf(request)) return false;
-    throw new TypeError('with ipv6Subnet on a Unix socket, all users would share a bucket; set "trust proxy" to 1');
-  };
+  if (usesOurNetworks(wanted)) {
+    // The store finds the network, because early releases of express-rate-limit 8 put all of ::ffff:0:0/96 in one.
+    overrides.keyGenerator = (request) => {
+      checkProxies(request, request.ip);
+      return String(ipOf(request));
+    };
+  } else if (!wanted.keyGenerator) {
+    // `ipv6Subnet` needs the original key generator, so only `skip` receives the request before the take.
+    overrides.skip = async (request, response) => {
+      if (await wanted.skip?.(request, response)) return true;
+      checkProxies(request, request.ip);
+      if (request.ip === ipOf(request)) return false;
+      throw new TypeError('with ipv6Subnet on a Unix socket, all users would share a bucket; set "trust proxy" to 1');
+    };
+  }
   return { ...wanted, ...overrides };
 }
 
@@ -63,6 +68,7 @@ class PolicyStore implements Store {
   readonly #keepUsage?: boolean;
   readonly #wanted: Partial<Options>;
   #isLimitReplaced = false; // as in { ...withPolicy(client, "api"), limit: 1000 }, which would let denials pass
+  #passesOnError = false;
   #current!: Take; // of the request that express-rate-limit is handling right now
 
   constructor(client: Client, policy: string, { keepUsage, ...options }: ResetOptions, wanted: Partial<Options>) {
@@ -76,10 +82,11 @@ class PolicyStore implements Store {
   /** express-rate-limit only logs what this throws, so the requests fail instead. */
   init(options: Options): void {
     this.#isLimitReplaced = options.limit !== this.limit;
+    this.#passesOnError = options.passOnStoreError;
   }
 
   async increment(given: unknown): Promise<ClientRateLimitInfo> {
-    if (this.#isLimitReplaced) throw limitInCode(this.prefix, "limit");
+    if (this.#isLimitReplaced) return this.#refuse();
     const key = this.#keyOf(given);
     const since = performance.now();
     const decision = await this.#client.take(this.prefix, key, { ...this.#options, headers: true });
@@ -94,6 +101,14 @@ class PolicyStore implements Store {
         return hits;
       },
     };
+  }
+
+  /** Fails a request because the limit was replaced. If an error would let the request pass, it is denied instead. */
+  #refuse(): ClientRateLimitInfo {
+    const error = limitInCode(this.prefix, "limit");
+    if (!this.#passesOnError) throw error;
+    this.#client.onError(new SetupError("limit-in-code", error.message));
+    return { totalHits: Number.MAX_SAFE_INTEGER, resetTime: undefined };
   }
 
   /** Returns the limit of the current request, and prepares its response. */

@@ -130,6 +130,36 @@ test("express-rate-limit checks the proxies with ipv6Subnet, but not for skipped
   assert.equal(await (await serveOnUnixSocket(t, listener))(from("192.0.2.1")), 500);
 });
 
+test("express-rate-limit options beside withPolicy neither trigger nor disable the proxy check", async (t) => {
+  const never = () => false;
+  for (const [want, keys, before, after] of [
+    [200, ["ann"], {}, { keyGenerator: () => "ann" }],
+    [500, [], {}, { skip: never }],
+    [200, [], { skip: () => true }, {}],
+  ]) {
+    const client = recorder();
+    const limiter = expressRateLimit({ ...before, ...withPolicy(client, "api"), ...after });
+    const app = await serve(t, express().set("env", "test").use(limiter, end));
+    assert.deepEqual([(await app.get(from("192.0.2.1"))).status, client.keys], [want, keys]);
+  }
+});
+
+test("hono: only requests that would share a proxy's bucket fail", async (t) => {
+  const client = recorder();
+  const address = (c) => c.req.header("X-Real-IP") ?? c.env.incoming.socket.remoteAddress;
+  const hono = new Hono().use(forHono(client, { policy: "api", key: (c) => c.req.header("user"), address }));
+  hono.get("/", (c) => c.text("hello"));
+  const app = await serve(t, getRequestListener(hono.fetch, { overrideGlobalObjects: false }));
+  for (const [want, headers] of [
+    [500, from("192.0.2.7")],
+    [200, {}],
+    [200, { ...from("192.0.2.7"), user: "ann" }],
+    [200, { ...from("192.0.2.7"), "X-Real-IP": "10.0.0.7" }],
+  ]) assert.equal((await app.get(headers)).status, want, JSON.stringify(headers));
+  assert.deepEqual(client.keys, ["127.0.0.1", "ann", "10.0.0.7"]);
+  assert.match(client.errors[0].message, /clientAddress/);
+});
+
 test("only a private or loopback peer is taken for a proxy", async () => {
   const app = Fastify().addHook("onRequest", forFastify(recorder(), { policy: "api" })).get("/", () => "hello");
   const peers = { 500: ["172.31.0.1", "::1", "::6", "fd00::1", "::ffff:10.0.0.1"], 200: ["172.32.0.1", "2001:db8::1"] };

@@ -129,6 +129,14 @@ test("a limit in express-rate-limit's options is an error", async (t) => {
   assert.deepEqual([status, /remove limit/.test(body)], [500, true]);
 });
 
+test("passOnStoreError doesn't turn a limit in express-rate-limit's options into no limit", async (t) => {
+  const own = reportingClient(t);
+  const limiter = expressRateLimit({ ...withPolicy(own, "api"), limit: 5000, passOnStoreError: true });
+  const app = await serve(t, express().use(limiter, (request, response) => response.end()));
+  assert.equal((await app.get()).status, 429);
+  assert.match(own.errors[0].message, /remove limit/);
+});
+
 for (const [name, { build }] of Object.entries(frameworks)) {
   test(`${name}: an address isn't billed in place of a missing key`, async (t) => {
     const running = { name: "running", algorithm: "concurrency", max: 1 };

@@ -8,8 +8,8 @@ import { type Take, wasCharged } from "../types/refunds.js";
 import { check, checkPolicy, isCount } from "../types/request.js";
 import { Charge, keepOpen, waitForReturns, type Store } from "./charge.js";
 import { HeaderReport, type HeaderValues } from "./headers.js";
-import { type Connection, hasLostPeer, type Id, idToKey, isValidKey, toAddressKey } from "./keys.js";
-import { checkProxies, ipOf, type NodeRequest, SetupError, watchBody } from "./node-request.js";
+import { hasLostPeer, type Id, idToKey, isValidKey, toAddressKey } from "./keys.js";
+import { checkPeer, checkProxies, ipOf, type NodeRequest, SetupError, watchBody } from "./node-request.js";
 
 export type Getter<Args extends unknown[], T> = (...args: Args) => T | Promise<T>;
 
@@ -133,10 +133,10 @@ export class Limiter<Args extends unknown[]> {
   }
 
   /** Unless the request passes, this gives back its earlier charges. It throws if a function of the options does. */
-  decide(stack: Stack, args: Args, socket?: Connection): Promise<Verdict> {
+  decide(stack: Stack, args: Args, incoming?: NodeRequest): Promise<Verdict> {
     return keepOpen(this.#client, async () => {
       try {
-        const verdict = await this.#decide(stack, args, socket);
+        const verdict = await this.#decide(stack, args, incoming);
         if (verdict.rejection) await stack.giveBack();
         return verdict;
       } catch (error) {
@@ -148,11 +148,11 @@ export class Limiter<Args extends unknown[]> {
     });
   }
 
-  async #decide(stack: Stack, args: Args, socket?: Connection): Promise<Verdict> {
+  async #decide(stack: Stack, args: Args, incoming?: NodeRequest): Promise<Verdict> {
     const { policy, key, cost = 1, also, priority, skip, refundIf } = this.#options;
     const address = (async () => this.#address?.(...args))(); // first, because a hang-up erases it
     address.catch(() => {}); // it matters only to a request without a key
-    const isPeerLost = hasLostPeer(socket ?? undefined);
+    const isPeerLost = hasLostPeer(incoming?.socket ?? undefined);
     if (await skip?.(...args)) return {};
     const tokens = typeof cost === "function" ? await this.#call("cost", cost, args) : cost;
     if (tokens === 0) return {};
@@ -163,6 +163,7 @@ export class Limiter<Args extends unknown[]> {
     const evadesLimit = () => lacksAddress && stack.hasLeft(); // a reset erases the address before Node.js reports it
     if (evadesLimit()) return { rejection: LEFT };
     if (anonymous && this.#hasNodeRequests) checkProxies(args[0] as NodeRequest, await address);
+    else if (anonymous && incoming) checkPeer(incoming, await address);
     const wish = {
       id: anonymous ? this.#senderAt(await address) : identity,
       anonymous,

@@ -26,7 +26,7 @@ export async function admit<Args extends [request: unknown, response: AnyRespons
   const stack = (Reflect.get(response, STACK) as Stack | undefined) ?? new Stack(isOver);
   Reflect.set(response, STACK, stack);
   if (response.headersSent) stack.charges.length = 0; // a handler has served the request, and then called next()
-  const { charge, rejection } = await delayHangUp(response, limiter.decide(stack, args, response.req?.socket));
+  const { charge, rejection } = await delayHangUp(response, limiter.decide(stack, args, response.req));
   if (!rejection && hasHungUp(response)) repeatClose(response);
   if (charge?.wantsStatus) followStatus(charge, response);
   if (charge?.hasPermit) releaseAtEnd(charge, response);

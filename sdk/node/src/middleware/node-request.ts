@@ -1,7 +1,7 @@
 // The address and body of a request in Express or Fastify, both of which depend on how the application is set up.
 import type { IncomingHttpHeaders } from "node:http";
 import { NotAppliedError } from "../errors.js";
-import { addressKey, type Connection, isUnixSocket } from "./keys.js";
+import { addressKey, type Connection, isUnixSocket, toAddressKey } from "./keys.js";
 
 /** A mock may lack any of these. */
 export interface NodeRequest {
@@ -45,10 +45,22 @@ export function checkProxies(request: NodeRequest, address: string | null | unde
     const problem = "the application trusts every proxy, so anyone can bypass a limit by forging X-Forwarded-For";
     throw new SetupError("permissive-trust-proxy", `${problem}; ${TRUST_ADVICE}`);
   }
-  const key = addressKey(address) ?? "";
+  checkForwarder(hops, addressKey(address), TRUST_ADVICE);
+}
+
+/** Throws if `address`, the result of an application's function, is a proxy's because it is the connection's peer. */
+export function checkPeer(request: NodeRequest, address: string | null | undefined): void {
+  const key = toAddressKey(address);
+  if (key !== addressKey(request.socket?.remoteAddress)) return;
+  const advice = "return clientAddress(socket, forwardedFor, networks) from address (see docs/client-ip.md)";
+  checkForwarder(hopsOf(request), key, advice);
+}
+
+function checkForwarder(hops: string[], key: string | undefined, advice: string): void {
+  if (!key || hops.length === 0) return;
   if (!INTERNAL.test(key) || hops.some((hop) => addressKey(hop) === key)) return;
   const problem = `requests with X-Forwarded-For would all share the bucket of the proxy's address ${key}`;
-  throw new SetupError("untrusted-proxy", `${problem}; ${TRUST_ADVICE}`);
+  throw new SetupError("untrusted-proxy", `${problem}; ${advice}`);
 }
 
 const selective = new WeakSet<object>(); // the applications that distrust some proxies, by their requests' prototype

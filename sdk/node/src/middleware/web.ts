@@ -63,8 +63,8 @@ export class Wrapper<Args extends [object, ...unknown[]]> {
 
   async #serve(stack: Stack, request: Request, args: Args, handler: Handler): Promise<Answer> {
     const bindings = (Reflect.get(args[0], "env") ?? args[1]) as { incoming?: NodeRequest } | undefined;
-    const socket = bindings?.incoming?.socket; // only with Hono's server for Node.js
-    const { charge, rejection } = await this.#limiter.decide(stack, args, socket).catch((error: unknown) => {
+    const incoming = bindings?.incoming; // only with Hono's server for Node.js
+    const { charge, rejection } = await this.#limiter.decide(stack, args, incoming).catch((error: unknown) => {
       stack.refusedWith = 500;
       throw error;
     });
