@@ -60,6 +60,8 @@ type edge struct {
 
 	notReady atomic.Pointer[string] // why home has never answered, or rejects the edge; otherwise nil
 	isOutage atomic.Bool            // and not a rejection or a wrong CA
+
+	missingPolicy atomic.Pointer[string] // why the reverse proxy hasn't found all of its policies yet; otherwise nil
 }
 
 // Run serves until ctx ends, and then answers the open requests. Close home afterwards, which returns the leases.
@@ -144,6 +146,9 @@ func (e *edge) ready() []api.ReadinessCheck {
 	if why := e.notReady.Load(); why != nil {
 		return []api.ReadinessCheck{{Name: "cluster", Detail: *why}}
 	}
+	if why := e.missingPolicy.Load(); why != nil {
+		return []api.ReadinessCheck{{Name: "policies", Detail: *why}}
+	}
 	return []api.ReadinessCheck{{Name: "cluster", OK: true}}
 }
 
@@ -198,6 +203,8 @@ func (e *edge) serve(ctx context.Context) error {
 		}
 		defer visitors.Close()
 		attrs = append(attrs, "proxy", visitors.Addr().String())
+		e.missingPolicy.Store(new("the reverse proxy has not looked up its policies yet"))
+		e.tasks.Go(func() { e.awaitProxyPolicies(d.policies) })
 		// The overload monitor would shed connections by address, but all visitors may come through one proxy.
 		group.Go(func() error { return proxy.Serve(ctx, e.limitConns(visitors), e.Proxy, handler.Decide, e.Logger) })
 	}

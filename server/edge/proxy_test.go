@@ -117,6 +117,11 @@ func testTheProxyDecidesLikeACheck(t *testing.T, h home) {
 	res := p.send(t, "GET /typo", "X-Api-Key: other")
 	testutil.Contains(t, "a missing policy", fmt.Sprint(res.status, " ", res.body), "503 ", "unknown-policy")
 	p.api.want(t, "GET /metrics", 200, `rlstore_http_requests_total{route="check",status="429"} 2`)
+
+	p.api.await(t, "GET /readyz", "missing")
+	p.api.want(t, "GET /readyz", 503)
+	h.mustPut(t, "missing", "limits: [{rate: 2, per: 8760h}]")
+	testutil.Eventually(t, "the edge is ready", func() bool { return p.api.send(t, "GET /readyz").status == 200 })
 }
 
 func testRequestsPassUnchanged(t *testing.T, h home) {

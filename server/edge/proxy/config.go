@@ -46,6 +46,16 @@ func (c Config) Validate(others ...string) error {
 	return nil
 }
 
+// PolicyNames returns the policies that a valid configuration checks on any route.
+func (c Config) PolicyNames() []string {
+	rs, _ := parseRoutes(c.Policies, c.Routes)
+	names := rs.always
+	for _, r := range rs.further {
+		names = append(names, r.policies...)
+	}
+	return names
+}
+
 func (c Config) parse() (s settings, err error) {
 	if c.Addr == "" || c.To == "" || c.Policies == "" {
 		return s, errors.New("the reverse proxy needs --proxy-addr, --proxy-to and --proxy-policies; set all three")

@@ -78,7 +78,7 @@ Here, --timeout is how long a take waits for the cluster, and its default is 2s.
 	f := cmd.Flags()
 	f.StringVar(&cfg.HTTPAddr, "http-addr", "127.0.0.1:8201", "`address` for HTTP callers")
 	f.StringVar(&cfg.RedisAddr, "redis-addr", "", "`address` for Redis clients (default: none)")
-	f.StringVar(&cfg.CertsDir, "certs-dir", "", "`directory` with tls.crt and tls.key, for both addresses")
+	f.StringVar(&cfg.CertsDir, "certs-dir", "", "`directory` with tls.crt and tls.key, for --http-addr and --redis-addr")
 	f.StringVar(&cfg.CallerTokenFile, "caller-token-file", "", "`file` with the tokens that callers may send, one per line")
 	f.StringSliceVar(&cfg.FailOpen, "fail-open", nil, "`policies` to allow if the edge can't fetch them in an outage")
 	f.BoolVar(&cfg.Insecure, "insecure", false, "allow other machines to connect without TLS or a token")
