@@ -5,6 +5,7 @@ package edgeproxy
 import (
 	"encoding/base64"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"os/exec"
@@ -168,6 +169,7 @@ const handlers = `
     location /api/ { proxy_pass http://backends; proxy_set_header X-Forwarded-For $remote_addr; }
     location / { try_files $uri $uri/ /index.php; }
     location ~ \.php$ {
+      try_files $uri /index.php;
       fastcgi_param SCRIPT_FILENAME $document_root$fastcgi_script_name; fastcgi_param REQUEST_METHOD $request_method;
       fastcgi_param REQUEST_URI $request_uri; fastcgi_param REMOTE_ADDR $remote_addr;
       fastcgi_param SERVER_NAME $server_name; fastcgi_param SERVER_PORT $server_port;
@@ -218,8 +220,10 @@ func TestTheStepsForFilesFastCGIAndSeveralBackends(t *testing.T) {
 	e := s.startEdge(t, inner, "web", trustNginx)
 	site = replace(t, block(t, "set_real_ip_from"), "127.0.0.1:3000", inner) +
 		replace(t, site, "fastcgi_pass", block(t, "fastcgi_param HTTPS")+"fastcgi_pass")
-	after := startNginx(t, e.addr, "\nhttp {", upstream+"server {"+site+"}",
-		"location / {", "server_name shop.example; location / {"+block(t, "X-Forwarded-Port")).addr
+	otherSite := "server { listen " + inner + "; server_name other.example; return 418; }"
+	after := startNginx(t, e.addr, "\nhttp {", upstream+block(t, "map $http_host")+"server {"+site+"}"+otherSite,
+		"location / {", "server_name shop.example; location / {",
+		"proxy_set_header Host $http_host;", block(t, "X-Forwarded-Port")).addr
 
 	compare(t, before, after, []probe{
 		{stranger, "/docs/", "", []string{"a file", "max-age"}},
@@ -228,11 +232,20 @@ func TestTheStepsForFilesFastCGIAndSeveralBackends(t *testing.T) {
 		{stranger, "/admin/", password, []string{"secret"}},
 		{office, "/admin/", "", []string{"secret"}},
 		{stranger, "/a?b", "X-Forwarded-Proto: https", []string{"http://shop.example:PORT/a?b", stranger + " off"}},
+		{stranger, "/missing.php", "", []string{"status 200"}},
 		{stranger, "/api/", "", []string{"A for " + stranger}},
 		{stranger, "/api/", "", []string{"B for " + stranger}},
 	})
-	afterTLS := get(e.addr, "/a", "X-Forwarded-For: 192.0.2.1", "X-Forwarded-Proto: https", "X-Forwarded-Port: 443")
-	testutil.Equal(t, "behind TLS", afterTLS.body, "https://shop.example:443/a for 192.0.2.1 on")
+	afterTLS := get(e.addr, "/a.php", "X-Forwarded-For: 192.0.2.1", "X-Forwarded-Proto: https", "X-Forwarded-Port: 443")
+	testutil.Equal(t, "behind TLS", afterTLS.body, "https://shop.example:443/a.php for 192.0.2.1 on")
+
+	conn, err := net.Dial("tcp", after)
+	testutil.Must(t, err)
+	defer conn.Close()
+	fmt.Fprint(conn, "GET http://shop.example/docs/ HTTP/1.0\r\nHost: other.example\r\n\r\n")
+	twoHosts, err := io.ReadAll(conn)
+	testutil.Must(t, err)
+	testutil.Contains(t, "a request that names two sites", string(twoHosts), "a file")
 	for _, path := range []string{"/docs/", "/a", "/api/"} {
 		wantLimit(t, after, path)
 	}
