@@ -58,7 +58,7 @@ func (rs routes) policiesFor(path string) []string {
 	if len(rs.further) == 0 {
 		return names
 	}
-	path = normalize(path) + "/" // so that /api/ matches /api
+	path = strings.TrimSuffix(normalize(path), "/") + "/" // so that /api/ matches /api
 	var segments []string
 	if ambiguous.MatchString(path) {
 		segments = segmentsOf(path)

@@ -27,7 +27,7 @@ func TestNoSpellingOfAPathAvoidsARoute(t *testing.T) {
 		"site": {
 			"/", "/api", "/search", "/api/searches", "/v2/api/search", "/page?next=/../api/search",
 			"/page;jsessionid=1", "/a//b", "/search/../api", "/.well-known/api/search", "/100%25",
-			"/my%20api/search", "*",
+			"/my%20api/search", "*", "/v2/api/search/", "/api/v2/search-tips/",
 		},
 	} {
 		for _, target := range targets {
