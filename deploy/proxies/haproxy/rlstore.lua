@@ -116,10 +116,13 @@ local function serve_jobs(socket)
   end
 end
 
+local has_reserve = false
 for number = 1, 4 do
   core.register_task(function()
     local info = core.get_info()
-    if number > 1 and number * info.Nbthread > info.Maxconn / 8 then return end -- leaves a small maxconn to visitors
+    local share = number == 1 and 1 / 4 or 1 / 8 -- leaves a small maxconn to visitors
+    if number * info.Nbthread > info.Maxconn * share then return end
+    has_reserve = true
     while not is_finished() do
       local socket = connect("abns@rlstore-nodes")
       if socket then
@@ -140,7 +143,7 @@ end
 
 -- Sends a check through rlstore.cfg, and returns the result of exchange.
 local function send(check)
-  if is_near_maxconn() then
+  if has_reserve and is_near_maxconn() then
     local job = {check = check, deadline = core.now().sec + timeout_seconds}
     table.insert(jobs, job)
     while not job.headers and core.now().sec < job.deadline do core.msleep(2 + #jobs // 10) end
