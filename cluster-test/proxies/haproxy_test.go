@@ -62,6 +62,23 @@ func TestHAProxyServesConnectedUsersAtItsMaxconn(t *testing.T) {
 	testutil.Equal(t, "another visitor", statuses(u.WithKey("ann"), conns[:connected]), "map[200:15 429:5]")
 }
 
+func TestHAProxyLeavesASmallMaxconnToVisitors(t *testing.T) {
+	c, prog := startCluster(t), programNamed(t, "haproxy")
+	prog.edits = []string{"  lua-load", "  maxconn 16\n  nbthread 16\n  lua-load"}
+	p := startProxy(t, c, prog)
+	time.Sleep(500 * time.Millisecond) // for each thread to reserve its connections
+	testutil.Equal(t, "the status", newUser(p).Send(request{}).Status, http.StatusOK)
+}
+
+func TestHAProxyNeedsNoResolvConfIfDNSIsOff(t *testing.T) {
+	c, prog := startCluster(t), programNamed(t, "haproxy")
+	// An unknown keyword is fatal at the same line as a missing /etc/resolv.conf.
+	prog.edits = append(setenv("RLSTORE_DNS off"), "parse-resolv-conf", "missing-resolv-conf")
+	p := startProxy(t, c, prog)
+	setLimit(t, c, p, 2)
+	testutil.Equal(t, "the statuses", newUser(p).Statuses(request{}, 3), "[200 200 429]")
+}
+
 func TestHAProxyForgetsARemovedVariableOnReload(t *testing.T) {
 	c, prog := startCluster(t), programNamed(t, "haproxy")
 	const line = "RLSTORE_CORS_ORIGIN https://app.example.com"
