@@ -14,6 +14,9 @@ type DenialQuery struct {
 	// IncludeRule asks for [Denial.Source] and [Denial.PolicyRevision]. Denials from different sources are then listed
 	// separately.
 	IncludeRule bool `json:",omitempty"`
+
+	// Tag selects all of a customer's keys, such as "{acme}" and "{acme}k1" for "acme"; see [Tag].
+	Tag string `json:",omitempty"`
 }
 
 // DenialList is the response to GET /v1/denials.

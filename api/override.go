@@ -132,6 +132,15 @@ const (
 // CutPattern reports whether key is a pattern, and returns its prefix.
 func CutPattern(key string) (prefix string, pattern bool) { return strings.CutSuffix(key, "*") }
 
+// TagPattern returns the pattern for all of a customer's keys: "{acme}*" for the tag "acme". It matches "{acme}" and
+// every key that starts with it. The error is that of [CheckTag].
+func TagPattern(tag string) (string, error) {
+	if err := CheckTag(tag); err != nil {
+		return "", err
+	}
+	return "{" + tag + "}*", nil
+}
+
 // OverrideList is one page of the response to GET /v1/policies/{name}/overrides. Keys and patterns
 // come first, sorted as text. Networks follow, sorted by address. After the last override come the bans, in the same order.
 type OverrideList struct {

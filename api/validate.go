@@ -2,6 +2,7 @@ package api
 
 import (
 	"encoding/binary"
+	"strings"
 	"time"
 	"unicode/utf8"
 )
@@ -41,6 +42,20 @@ func CheckKey(key string) error {
 		return NewProblem(InvalidRequest, "key has %d bytes; the maximum is %d", len(key), MaxKey)
 	}
 	return checkText("key", key)
+}
+
+// CheckTag returns an [InvalidRequest] problem unless tag can name a customer; see [TagPattern].
+func CheckTag(tag string) error {
+	const maxTag = MaxKey - len("{}*")
+	switch {
+	case tag == "":
+		return NewProblem(InvalidRequest, "tag must not be empty")
+	case len(tag) > maxTag:
+		return NewProblem(InvalidRequest, "tag has %d bytes; the maximum is %d", len(tag), maxTag)
+	case strings.ContainsAny(tag, "{}*"):
+		return NewProblem(InvalidRequest, "tag must not contain braces or *; for keys such as {acme}k1, use acme")
+	}
+	return checkText("tag", tag)
 }
 
 // CheckRequestID checks a request id, which can be empty.

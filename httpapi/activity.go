@@ -50,9 +50,13 @@ func (h *Handler) searchDenials(w http.ResponseWriter, r *request) error {
 	filter := api.DenialQuery{
 		Key: q.filter("key"), Policy: q.policy(r), Since: q.time("since", h.Now()), Until: q.time("until", h.Now()),
 		Limit: q.count("limit", defaultDenials, api.MaxDenials), IncludeRule: q.choice("include", "rule") != "",
+		Tag: q.filter("tag"),
 	}
 	if q.err != nil {
 		return q.err
+	}
+	if err := api.CheckTag(filter.Tag); err != nil && q.Has("tag") {
+		return err
 	}
 	return respondOK(w, h.Activity.Denials(r.Context(), filter, r.Namespaces()))
 }

@@ -27,10 +27,16 @@ func (c *Cluster) Denials(ctx context.Context, filter api.DenialQuery, namespace
 	q := query{Denials: &filter, Policy: filter.Policy, Namespaces: namespaces, AcceptsOff: true}
 	parts, silent := askAll[denialsPart](ctx, c, denialsTimeout, q)
 	var lists []api.DenialList
-	var off []string
+	var off, unfiltered []string
+	isOtherKey := func(d api.Denial) bool { return !denials.MatchesKey(filter, d.Key) }
 	for _, node := range slices.Sorted(maps.Keys(parts)) {
-		lists = append(lists, parts[node].DenialList)
-		if parts[node].Off {
+		part := parts[node]
+		if slices.ContainsFunc(part.Denials, isOtherKey) { // a 0.15.0 peer ignores the tag
+			unfiltered = append(unfiltered, node)
+			part.Denials = slices.DeleteFunc(part.Denials, isOtherKey)
+		}
+		lists = append(lists, part.DenialList)
+		if part.Off {
 			off = append(off, node)
 		}
 	}
@@ -44,6 +50,7 @@ func (c *Cluster) Denials(ctx context.Context, filter api.DenialQuery, namespace
 	}
 	addGap("The records of %s could not be read; see 'rlstore status'.", silent)
 	addGap("Denials are not recorded on %s; see --denials-size.", off)
+	addGap("Only the newest denials were searched on %s, because a search by tag needs an upgrade.", unfiltered)
 	addGap("A node's record is lost when the node is removed or replaced, which happened to %s.",
 		c.removedSince(filter.Since, parts))
 	if c.RestoredAt != nil {

@@ -33,7 +33,7 @@ func (l *Log) Search(
 		case !match(policy) && !match(d.Policy): // "api" includes "api:anonymous", but not the reverse
 		case d.Key == "":
 			out.Unrecorded += d.Count
-		case q.Key == "" || d.Key == q.Key:
+		case MatchesKey(q, d.Key):
 			found := *d
 			if !q.IncludeRule { // so runs of all sources are joined
 				found.Source = ""
@@ -85,12 +85,21 @@ func (l *Log) Search(
 	return out, ctx.Err()
 }
 
+// MatchesKey reports whether a key passes the key and tag filters of q.
+func MatchesKey(q api.DenialQuery, key string) bool {
+	return (q.Key == "" || key == q.Key) && (q.Tag == "" || api.Tag(key) == q.Tag)
+}
+
 // scan yields the records in a file that may match q, and skips damaged lines. It returns the time of the
 // first record.
 func scan(text []byte, q api.DenialQuery, consider func(*api.Denial)) (oldest time.Time) {
 	// A text search is a hundred times faster than decoding.
 	wanted, _ := json.Marshal(cmp.Or(q.Key, q.Policy))
 	wanted = wanted[:len(wanted)-1] // without the closing quote, it also matches a policy's anonymous part
+	if q.Key == "" && q.Tag != "" {
+		quoted, _ := json.Marshal(q.Tag)
+		wanted = quoted[1 : len(quoted)-1] // it may be anywhere in the key
+	}
 	for line := range bytes.Lines(text) {
 		mayMatch := bytes.Contains(line, wanted) || bytes.Contains(line, []byte(`"key":""`))
 		if !mayMatch && !oldest.IsZero() {

@@ -31,12 +31,16 @@ A second table, printed to standard error, shows the rule behind each of the new
 of the decision, the policy revision, and any edits made since.`,
 		SuggestFor: []string{"blocked", "denied"},
 		Example: `  rlstore denials --key user:42 --since 24h
+  rlstore denials --tag acme
   rlstore denials --policy login --since '2026-12-24 14:00' --until '2026-12-24 14:05'`,
 		Annotations: cli.NeedsRole(api.RoleRead, cli.RejectsEmpty),
 		Args:        cli.ArgsBetween(0, 0),
 		PreRunE: func(*cobra.Command, []string) error {
 			if err := cmp.Or(parseTime("since", since, &q.Since), parseTime("until", until, &q.Until)); err != nil {
 				return err
+			}
+			if err := api.CheckTag(q.Tag); err != nil && q.Tag != "" {
+				return cli.InvalidUsage(err)
 			}
 			if until != "" && q.Until.Before(q.Since) {
 				return cli.Usagef("--until %s is earlier than --since %s", until, since)
@@ -51,6 +55,7 @@ of the decision, the policy revision, and any edits made since.`,
 		}),
 	}
 	cmd.Flags().StringVar(&q.Key, "key", "", "only this `key`")
+	cmd.Flags().StringVar(&q.Tag, "tag", "", "only keys with this `tag`, such as acme for {acme} and {acme}k1")
 	cmd.Flags().StringVar(&q.Policy, "policy", "", "only this `policy`")
 	cmd.Flags().StringVar(&since, "since", "24h", "earliest `time`, or an age such as 7d")
 	cmd.Flags().StringVar(&until, "until", "", "latest `time`, or an age such as 7d (default: now)")
@@ -82,8 +87,8 @@ func runDenials(ctx context.Context, a *cli.App, c *client.Client, q api.DenialQ
 	switch tag := api.Tag(q.Key); {
 	case q.Key == "" || len(list.Denials) > 0:
 	case tag != q.Key:
-		defer fmt.Fprintln(a.Stderr, "note: requests denied by an additional budget in 'also' "+
-			"are listed under that budget's key")
+		defer fmt.Fprintf(a.Stderr, "note: requests denied by an additional budget in 'also' "+
+			"are listed under that budget's key; to search all of this customer's keys, use --tag %q\n", tag)
 	default:
 		defer a.MentionSecret()
 	}
@@ -97,7 +102,7 @@ func runDenials(ctx context.Context, a *cli.App, c *client.Client, q api.DenialQ
 			cli.WriteRow(w, "FIRST", "LAST", "COUNT", "POLICY", "KEY", "LIMIT", "LEFT", "COST", "SHARD", "ENTRY")
 		case len(gaps) > 0:
 			fmt.Fprintln(w, "The record is incomplete. No denials match in the part that could be searched.")
-		case q.Key == "" && q.Policy == "":
+		case q.Key == "" && q.Tag == "" && q.Policy == "":
 			fmt.Fprintln(w, "No denials were found.")
 		default:
 			fmt.Fprintln(w, "No denials were found. Keys and policies must match exactly.")

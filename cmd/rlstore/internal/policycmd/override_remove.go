@@ -25,6 +25,7 @@ type overrideRemoveOptions struct {
 	cli.EditOptions
 	confirmation    cli.Confirmation
 	network, action string
+	tag             tagFlag
 	files           []string
 
 	// From the arguments.
@@ -46,6 +47,7 @@ deny overrides for those networks. The file can also be the JSON output of 'over
 		Aliases:    []string{"delete", "remove"},
 		SuggestFor: []string{"lift", "unban", "unset", "rlstore unban"},
 		Example: `  rlstore policy override rm api 'vip:*'
+  rlstore policy override rm api --tag acme
   rlstore policy override rm api acme --action ban`,
 		Annotations: cli.NeedsRole(api.RoleWrite),
 		Args:        cli.ArgsBetween(1, 2),
@@ -64,6 +66,7 @@ deny overrides for those networks. The file can also be the JSON output of 'over
 	}
 	o.Register(cmd)
 	o.confirmation.Register(cmd)
+	o.tag.register(cmd)
 	cmd.Flags().StringVar(&o.network, "network", "", "the override's `network`, instead of KEY")
 	cmd.Flags().StringVar(&o.action, "action", "", "with the `action` ban, lift the ban and keep the override")
 	cmd.Flags().StringArrayVarP(&o.files, "file", "f", nil,
@@ -71,7 +74,11 @@ deny overrides for those networks. The file can also be the JSON output of 'over
 	return a.AcceptSecret(cmd)
 }
 
-func (o *overrideRemoveOptions) parseArgs(_ *cobra.Command, args []string) error {
+func (o *overrideRemoveOptions) parseArgs(cmd *cobra.Command, args []string) error {
+	args, err := o.tag.expand(cmd, args)
+	if err != nil {
+		return err
+	}
 	o.policy, o.id.Action = args[0], o.action
 	o.files = policyfiles.Distinct(o.files)
 	shutsOut := o.action == api.ActionBan || o.action == api.ActionDeny

@@ -33,6 +33,7 @@ type overrideSetOptions struct {
 
 	files   []string
 	network string
+	tag     tagFlag
 	limits  []string
 	action  string
 	ttl     string
@@ -66,7 +67,8 @@ its --ttl expires or you run 'rlstore policy override rm --action ban'. The key 
 
 KEY can be a pattern with a single trailing '*', such as 'vip:*'. --network matches keys that are
 addresses or networks within it. An exact key takes precedence, followed by the smallest network and
-then the longest pattern. A ban takes precedence over all of them.
+then the longest pattern. A ban takes precedence over all of them. --tag acme stands for the pattern
+'{acme}*', which covers all of that customer's keys, including future ones.
 
 With -f, overrides are read from a YAML file with the fields key or network, limits or action
 or plan, starts_on, reason, ttl or until, and then. Separate multiple overrides with "---".
@@ -80,6 +82,7 @@ or change when an earlier merge expires.`,
 		Example: `  rlstore policy override set api acme --merge --limit name=burst,rate=500 --ttl 7d
   rlstore policy override set api 'vip:*' --limit rate=1000,per=1s --ttl 24h
   rlstore policy override set api acme --plan pro --starts-on 17
+  rlstore policy override set api --tag acme --plan pro
   rlstore policy override set api acme --plan pro --until renewal --then free
   rlstore policy override set api acme --action ban --ttl 30d
   rlstore policy override set api --network 10.0.0.0/8 --action allow
@@ -92,6 +95,7 @@ or change when an earlier merge expires.`,
 	o.Register(cmd)
 	cli.RegisterForce(cmd, &o.Force)
 	o.confirmation.Register(cmd)
+	o.tag.register(cmd)
 	cmd.Flags().BoolVar(&o.merge, "merge", false, "change only the fields specified in --limit")
 	cmd.Flags().StringArrayVar(&o.limits, "limit", nil, "a `limit`, such as rate=100,per=1s; can be repeated")
 	cmd.Flags().StringVar(&o.action, "action", "", "`action` for every take, instead of --limit: allow, deny or ban")
@@ -265,6 +269,10 @@ func parseLimitFlag(text string) (map[string]any, error) {
 }
 
 func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args []string) error {
+	args, err := o.tag.expand(cmd, args)
+	if err != nil {
+		return err
+	}
 	_, namesAnonymous := api.CutAnonymous(args[0])
 	args[0] = policyOfOverrides(a, args[0])
 	connect := sync.OnceValues(func() (*client.Client, error) { return a.Connect(cmd.Context()) })
