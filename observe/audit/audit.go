@@ -36,6 +36,7 @@ type Change struct {
 	Auth        string  `json:"auth,omitempty"` // enabled or disabled
 
 	OverrideAction string       `json:"override_action,omitempty"` // that is set; or ban, if one is lifted
+	Limits         []api.Limit  `json:"limits,omitempty"`          // of an override; a merge lists its result
 	TTL            api.Duration `json:"ttl,omitempty"`             // of an override
 	Until          string       `json:"until,omitempty"`           // likewise
 	Then           string       `json:"then,omitempty"`            // the plan that follows it

@@ -207,31 +207,38 @@ func newHistory(a *cli.App) *cobra.Command {
 				return err
 			}
 			return a.Print(list, func(w io.Writer) {
+				limits := overrides.LimitsSetBy(list.Revisions, func(key string) (api.Explanation, error) {
+					return c.Explain(ctx, args[0], key, 1)
+				})
 				cli.WriteRow(w, "REVISION", "AT", "AUTHOR", "CHANGE", "REASON")
 				for _, r := range list.Revisions {
-					cli.WriteRow(w, r.Revision, r.At, r.Author, changeText(&r), r.Reason)
+					cli.WriteRow(w, r.Revision, r.At, r.Author, changeText(&r, limits[r.Revision]), r.Reason)
 				}
 			})
 		}),
 	}
 }
 
-func changeText(r *api.PolicyRevision) string {
+// changeText describes a change. limits are the custom limits that it has set, if they are known.
+func changeText(r *api.PolicyRevision, limits []api.Limit) string {
+	id := api.OverrideID{Key: r.Override, Network: r.Network}
 	switch {
+	case limits != nil:
+		return fmt.Sprintf("%s: %s, %s", r.Change, id, describe.Limits(limits))
 	case r.RevertedTo > 0:
 		return fmt.Sprintf("%s to %d: %s", r.Change, r.RevertedTo, policySummary(r.Document))
 	case r.Document != nil:
 		return fmt.Sprintf("%s: %s", r.Change, policySummary(r.Document))
 	case r.Plan != "":
-		return fmt.Sprintf("%s: %s, plan %s", r.Change, api.OverrideID{Key: r.Override, Network: r.Network}, r.Plan)
+		return fmt.Sprintf("%s: %s, plan %s", r.Change, id, r.Plan)
 	case r.Action != "":
-		return fmt.Sprintf("%s: %s, %s", r.Change, api.OverrideID{Key: r.Override, Network: r.Network}, r.Action)
+		return fmt.Sprintf("%s: %s, %s", r.Change, id, r.Action)
 	case r.Expired > 0:
 		return fmt.Sprintf("%s: %d", r.Change, r.Expired)
 	case r.Change == api.OverridesEdited:
 		return fmt.Sprintf("%s: %d set, %d removed", r.Change, r.Set, r.Removed)
 	}
-	return fmt.Sprintf("%s: %s", r.Change, api.OverrideID{Key: r.Override, Network: r.Network})
+	return fmt.Sprintf("%s: %s", r.Change, id)
 }
 
 // policyText describes all limits of a policy in one line.
