@@ -29,25 +29,56 @@ func changeKey(req *pageRequest) (any, error) {
 		action, err = voidGrant(req, name, key)
 	case "credit":
 		action, err = addCredits(req, name, key)
+	default:
+		action, replaced, err = changeOverrides(req, name, key)
+	}
+	if err != nil {
+		req.reject(err)
+		return keyPage(req)
+	}
+	return afterChange("/ui/key", url.Values{"key": {key}, "policy": {name}}, action, replaced), nil
+}
+
+// changeCustomer handles a form submitted from a customer's page.
+func changeCustomer(req *pageRequest) (any, error) {
+	name, tag := req.FormValue("policy"), req.FormValue("tag")
+	pattern, err := api.TagPattern(tag)
+	if err != nil {
+		return nil, err
+	}
+	done, replaced, err := changeOverrides(req, name, pattern)
+	if err != nil {
+		req.reject(err)
+		return customerPage(req)
+	}
+	return afterChange("/ui/customer", url.Values{"tag": {tag}, "policy": {name}}, done, replaced), nil
+}
+
+// changeOverrides applies the forms that keys and customers share. It returns what the next page should report.
+func changeOverrides(req *pageRequest, policy, key string) (done string, replaced []api.Override, err error) {
+	switch done = req.FormValue("action"); done {
 	case "override", "plan":
-		replaced, err = saveOverride(req, name, key)
+		replaced, err = saveOverride(req, policy, key)
+	case "remove":
+		done, err = removeOverride(req, policy, key)
 	case "ban":
-		action, replaced, err = banKey(req, name, key)
+		done, replaced, err = banKey(req, policy, key)
 	case "lift":
-		action, err = liftBan(req, name, key)
+		done, err = liftBan(req, policy, key)
 	default:
 		err = api.NewProblem(api.InvalidRequest, "the form has no action; reload the page")
 	}
-	if err != nil {
-		req.Problem = api.AsProblem(err)
-		return keyPage(req)
-	}
-	query := url.Values{"key": {key}, "policy": {name}, "done": {action}}
+	return done, replaced, err
+}
+
+// afterChange leads to the page that reports a change.
+func afterChange(path string, query url.Values, done string, replaced []api.Override) redirect {
+	query.Set("done", done)
 	for _, o := range replaced { // without the notes, because URLs end up in logs
 		text, _ := json.Marshal(api.Override{Plan: o.Plan, Action: o.Action, Limits: o.Limits, ExpiresInMS: o.ExpiresInMS})
 		query.Add("replaced", string(text))
 	}
-	return redirect("/ui/key?" + query.Encode()), nil
+	return redirect(path + "?" + query.Encode())
 }
 
 // Replaced returns what the form that has led to this page has replaced.

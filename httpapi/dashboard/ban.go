@@ -19,7 +19,7 @@ func banKey(req *pageRequest, policy, key string) (done string, replaced []api.O
 	if text := strings.TrimSpace(req.FormValue("duration")); text != "" {
 		d, err := human.Duration(text)
 		if err != nil || d <= 0 { // a ttl of 0 would never end
-			return "", nil, api.NewProblem(api.InvalidRequest,
+			return "", nil, fieldError(api.InvalidRequest, "duration",
 				"%.40q is not a duration; use one such as 12h or 30d, or leave it empty to ban the key until you lift the ban", text)
 		}
 		ban.TTL = api.Duration(d)

@@ -52,6 +52,11 @@ func (b *bucket) Plans() []string {
 	return policy.PlanNames(b.policy)
 }
 
+// Renews reports whether the policy has a billing period, at whose end an override can expire.
+func (b *bucket) Renews() bool {
+	return slices.ContainsFunc(b.policy.Limits, func(l api.Limit) bool { return l.Keep > 0 || l.Credits })
+}
+
 // IsMonthly reports whether a plan can have a billing day.
 func (b *bucket) IsMonthly() bool {
 	return slices.ContainsFunc(b.part.Limits, func(l api.Limit) bool { return l.Per == api.Month })
@@ -65,7 +70,7 @@ func addCredits(req *pageRequest, policy, key string) (done string, err error) {
 	if expires := req.FormValue("expires"); expires != "" {
 		day, err := time.Parse(time.DateOnly, expires)
 		if err != nil {
-			return "", api.NewProblem(api.InvalidRequest, "the end date must be a date such as 2027-12-31")
+			return "", fieldError(api.InvalidRequest, "expires", "the end date must be a date such as 2027-12-31")
 		}
 		grant.ExpiresAt = new(day.AddDate(0, 0, 1))
 	}

@@ -16,6 +16,7 @@ import (
 type bucket struct {
 	api.Explanation
 	Name      string // of the policy
+	Tag       string // set if Key is the pattern for all of a customer's keys
 	Anonymous bool
 	OwnLimits []api.Limit // the key's limits, without a pool's
 	Seen      bool        // something shows that the key was used
@@ -35,6 +36,8 @@ type bucket struct {
 
 	changes        []api.PolicyRevision // of the policy, newest first
 	ChangesProblem *api.Problem
+
+	rejected form // the zero value, unless the visitor has just submitted one for this bucket
 
 	policy *api.Policy
 	part   *api.Policy // the policy, or its anonymous part
@@ -63,6 +66,9 @@ func (b *bucket) explain(req *pageRequest, key string) {
 		if b.LacksBindingLimit() && l.RetryAfterMS > 0 && !l.Shadow {
 			b.Binding, b.RetryAfterMS = l.Name, l.RetryAfterMS
 		}
+	}
+	if req.rejected.isFor(b) {
+		b.rejected = req.rejected
 	}
 	b.RequestID = rand.Text()
 	if id := req.PostFormValue("request_id"); id != "" && b.Name == req.FormValue("policy") {

@@ -25,6 +25,11 @@ type customer struct {
 	Total    int
 	NextPage int // 0 on the last one
 	*search
+
+	// Only on the customer's own page, and only if a pattern can stand for the tag.
+	Accounts []*bucket // the tag's pattern in the policies that know the customer, and in the chosen one
+	Unseen   []string  // the other policies
+	Denials  *denialTable
 }
 
 // member is a key of a customer.
@@ -43,11 +48,48 @@ func customerPage(req *pageRequest) (any, error) {
 	if err := api.CheckKey(tag); err != nil {
 		return nil, err
 	}
-	list, err := policiesToCheck(req, "")
+	list, err := policiesToCheck(req, req.FormValue("policy"))
 	if err != nil {
 		return nil, err
 	}
-	return findCustomer(req, tag, list, searchTime)
+	c, err := findCustomer(req, tag, list, searchTime)
+	pattern, tagErr := api.TagPattern(tag)
+	if err != nil || tagErr != nil {
+		return c, err
+	}
+	c.loadAccounts(req, pattern, list)
+	c.Denials = new(denialTable)
+	err = c.Denials.loadRecent(req, "tag", tag)
+	c.Denials.loadPolicies(req)
+	return c, err
+}
+
+// loadAccounts reads the plans and bans that apply to all of the customer's keys.
+func (c *customer) loadAccounts(req *pageRequest, pattern string, list api.PolicyList) {
+	var accounts []*bucket
+	var calls errgroup.Group
+	calls.SetLimit(16)
+	for _, p := range list.Policies {
+		b := newBucket(&p, false)
+		b.Tag = c.Tag
+		accounts = append(accounts, b)
+		calls.Go(func() error {
+			b.explain(req, pattern)
+			return nil
+		})
+	}
+	calls.Wait()
+	isShown := map[string]bool{req.FormValue("policy"): true}
+	for id := range c.found {
+		isShown[id[1]] = true
+	}
+	for _, b := range accounts {
+		if isShown[b.Name] || b.Problem != nil || b.isNamed(pattern) {
+			c.Accounts = append(c.Accounts, b)
+		} else {
+			c.Unseen = append(c.Unseen, b.Name)
+		}
+	}
 }
 
 // findCustomer looks for the keys with a tag in some policies.

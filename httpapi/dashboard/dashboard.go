@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync/atomic"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/limiter/guard"
@@ -47,6 +48,7 @@ func Wrap(next http.Handler, search SearchUsage, g *guard.Guard, keyLength int) 
 	routes.Handle("POST /ui/key", d.page("key", changeKey))
 	routes.Handle("/ui/find", d.page("search", findPage))
 	routes.Handle("GET /ui/customer", d.page("customer", customerPage))
+	routes.Handle("POST /ui/customer", d.page("customer", changeCustomer))
 	routes.Handle("GET /ui/search", d.page("search", searchPage))
 	routes.Handle("GET /ui/denials", d.page("denials", denialsPage))
 	routes.Handle("GET /ui/cluster", d.page("cluster", clusterPage))
@@ -81,6 +83,8 @@ type redirect string
 func (d *dashboard) page(name string, load func(*pageRequest) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		req := &pageRequest{Request: r, Page: name, api: d.api, searchUsage: d.searchUsage, response: w}
+		req.route = name
+		req.sawOutage = new(atomic.Bool)
 		if c, err := r.Cookie(cookieName); err == nil {
 			req.secret, _ = url.QueryUnescape(c.Value)
 		}
@@ -121,9 +125,6 @@ func (d *dashboard) render(w http.ResponseWriter, req *pageRequest) {
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")
 	if req.Problem != nil {
-		if req.Problem.Status == http.StatusServiceUnavailable && req.Method == http.MethodGet {
-			w.Header().Set("Refresh", "5") // seconds; a page on a wall must come back by itself after a restart
-		}
 		w.WriteHeader(req.Problem.Status)
 	}
 	page.WriteTo(w) // fails only if the visitor has disconnected

@@ -166,5 +166,5 @@ func TestAPageTriesAgainWhileTheNodeIsUnavailable(t *testing.T) {
 	w := httptest.NewRecorder()
 	dashboard.Wrap(unavailable, nil, guard.New(withoutAuth{}, nil), 0).ServeHTTP(w, httptest.NewRequest("GET", "/ui/policies", nil))
 	testutil.Equal(t, "the status", w.Code, http.StatusServiceUnavailable)
-	testutil.Equal(t, "the seconds until it reloads", w.Header().Get("Refresh"), "5")
+	testutil.Contains(t, "the page", w.Body.String(), `hx-trigger="every 5s`)
 }

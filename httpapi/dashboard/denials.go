@@ -1,7 +1,9 @@
 package dashboard
 
 import (
+	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -12,24 +14,38 @@ import (
 type denialTable struct {
 	api.DenialList
 	limits map[string][]api.Limit // by the name of a policy or its anonymous part
+	KeyTag string                 // of the one key that was searched, or ""
 	edits  []string               // by index in Denials; see [overrides.EditsSince]
 }
 
 func denialsPage(req *pageRequest) (any, error) {
-	query := req.filledIn("key", "policy")
-	query.Set("include", "rule")
+	query := req.filledIn("key", "tag", "policy")
 	for _, name := range []string{"since", "until"} {
 		if minute := req.FormValue(name); minute != "" {
 			query.Set(name, minute+":00Z") // the form's times have no seconds or zone
 		}
 	}
 	var t denialTable
-	err := req.get("/v1/denials?"+query.Encode(), &t.DenialList)
+	err := t.load(req, query)
+	if slices.ContainsFunc(t.Incomplete, func(gap string) bool { return strings.Contains(gap, "could not be read") }) {
+		req.noteOutage()
+	}
 	if err == nil && len(t.Denials) == 0 && req.CallerKey("key") != "" {
 		return req.pageOfCaller("key"), nil
 	}
 	t.loadPolicies(req)
 	return t, err
+}
+
+// load searches the denials.
+func (t *denialTable) load(req *pageRequest, query url.Values) error {
+	t.KeyTag = tagOf(query.Get("key"))
+	return req.get("/v1/denials?include=rule&"+query.Encode(), &t.DenialList)
+}
+
+// loadRecent is like load, for the latest denials of a key or a tag.
+func (t *denialTable) loadRecent(req *pageRequest, filter, value string) error {
+	return t.load(req, url.Values{filter: {value}, "since": {"168h"}, "limit": {"20"}})
 }
 
 // loadPolicies reads the policies of the denials, and their histories. That needs a majority and the denials don't, so

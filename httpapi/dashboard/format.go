@@ -38,13 +38,14 @@ func templateFuncs(keyLength int) template.FuncMap {
 		"latency": formatLatency,
 		"blocks":  describe.Blocks, "signed": func(n uint64) int64 { return int64(min(n, math.MaxInt64)) },
 
-		"isShared": overrides.IsShared, "changeTarget": changeTarget, "parseTime": parseTime,
+		"isShared": overrides.IsShared, "changeTarget": changeTarget, "parseTime": parseTime, "tagOf": tagOf,
 		"prefix": func(pattern string) string { return strings.TrimSuffix(pattern, "*") },
 
 		"planLimits": func(p api.Policy, plan string) []api.Limit { return policy.PlanLimits(&p, plan) },
 		"spaced":     strings.NewReplacer(",", ", ").Replace,
 		"gib":        func(bytes uint64) string { return groupDigits(fmt.Sprintf("%.1f GiB", float64(bytes)/(1<<30))) },
 		"percent":    func(p float64) string { return fmt.Sprintf("%.3f%%", p) },
+		"now":        time.Now,
 		"today":      func() string { return time.Now().UTC().Format(time.DateOnly) },
 		"time":       func(t time.Time) string { return t.UTC().Format("Jan 2, 15:04:05") },
 		"parse":      func(s string) (time.Time, error) { return time.Parse(time.RFC3339, s) },

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -55,9 +54,9 @@ type keyData struct {
 	IsOnlyATag bool // then links to it would lead support to change the wrong key
 }
 
-// Tag returns the key's tag, or "" if it has none.
-func (d keyData) Tag() string {
-	if tag := api.Tag(d.Key); tag != d.Key {
+// tagOf returns a key's tag, or "" if it has none.
+func tagOf(key string) string {
+	if tag := api.Tag(key); tag != key {
 		return tag
 	}
 	return ""
@@ -88,10 +87,7 @@ func keyPage(req *pageRequest) (any, error) {
 			return nil
 		})
 	}
-	calls.Go(func() error {
-		const query = "/v1/denials?since=168h&limit=20&include=rule&key="
-		return req.get(query+url.QueryEscape(data.Key), &data.Denials.DenialList)
-	})
+	calls.Go(func() error { return data.Denials.loadRecent(req, "key", data.Key) })
 	var top api.Top
 	calls.Go(func() (err error) {
 		top, err = req.busiestKeys("")

@@ -37,12 +37,28 @@ func (b *bucket) Lasting() (o *api.Override) {
 // LastingPlan returns the plan of [bucket.Lasting], or "".
 func (b *bucket) LastingPlan() string { return cmp.Or(b.Lasting(), new(api.Override)).Plan }
 
+// isOwn reports whether o is for exactly this key or, on a customer's page, for exactly the tag. o may be nil.
+func (b *bucket) isOwn(o *api.Override) bool {
+	return o != nil && o.Key == b.Key && (b.Tag != "" || !overrides.IsShared(*o))
+}
+
 // ownStack returns the override of exactly this key, or nil.
 func (b *bucket) ownStack() *api.Override {
-	if b.Override == nil || overrides.IsShared(*b.Override) {
+	if !b.isOwn(b.Override) {
 		return nil
 	}
 	return b.Override
+}
+
+// Removable returns the layer that removing the key's override ends, or nil.
+func (b *bucket) Removable() *api.Override { return b.ownStack() }
+
+// AfterRemoval returns the layer that applies once [bucket.Removable] has ended, or nil for the policy's limits.
+func (b *bucket) AfterRemoval() *api.Override {
+	if b.Override.Then == nil && len(b.Wider) > 0 {
+		return &b.Wider[0]
+	}
+	return b.Override.Then
 }
 
 // OwnOverrides returns the layers that a permanent override of the key would replace.
@@ -56,7 +72,7 @@ func (b *bucket) LostToATrial() []*api.Override {
 }
 
 // HasOwnBan reports whether there is a ban of exactly this key.
-func (b *bucket) HasOwnBan() bool { return b.Ban != nil && !overrides.IsShared(*b.Ban) }
+func (b *bucket) HasOwnBan() bool { return b.isOwn(b.Ban) }
 
 // Base returns the override whose limits the key has, or nil.
 func (b *bucket) Base() *api.Override { return overrides.Base(&b.Explanation) }

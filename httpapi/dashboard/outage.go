@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"slices"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
@@ -15,12 +16,19 @@ var (
 	failOpen     = &fallback{"failing open", "Takes are allowed without a limit."}
 	limitLocally = &fallback{"limiting locally", "Each process counts on its own."}
 	failClosed   = &fallback{"failing closed", "Takes fail."}
+
+	// With on_unavailable_for, each process has its own timer, which starts at its first failed take.
+	failOpenAtFirst     = &fallback{"failing open", "Takes are unlimited until then, and fail afterward."}
+	limitLocallyAtFirst = &fallback{"limiting locally", "Each process counts until then, and takes fail afterward."}
+	failClosedByNow     = &fallback{"failing closed", "Takes fail, unless a process noticed the outage later."}
 )
 
 // clusterStatus is the cluster as this node sees it.
 type clusterStatus struct {
 	api.Cluster
 	Stopped []uint32 // the shards that can't decide takes
+
+	lasted time.Duration // the outage has lasted at least this long; see [clusterStatus.measureOutage]
 }
 
 // loadStatus sets req.Status.
@@ -28,6 +36,15 @@ func (req *pageRequest) loadStatus() error {
 	err := req.get("/v1/cluster", &req.Status.Cluster)
 	req.Status.Stopped = health.StoppedShards(&req.Status.Cluster)
 	return err
+}
+
+// measureOutage notes for how long a shard has been without a leader, as far as the traffic shows it.
+func (s *clusterStatus) measureOutage(t traffic) {
+	for _, span := range t.Gaps.Leaderless {
+		if !span.End.Before(t.End) {
+			s.lasted = span.End.Sub(span.Start) - time.Second // both ends are rounded outward
+		}
+	}
 }
 
 // ShardCount returns the number of shards, without the catalog.
@@ -50,17 +67,35 @@ func (s clusterStatus) enforces(p api.Policy) bool {
 	return policy.MoreLenient(p.Enforcement, s.Enforcement) == api.EnforcementEnforce
 }
 
-// Caveat says when the rule of p begins or ends, or returns "". The status can't tell whether that has happened,
-// because each process has its own leases and its own timer for on_unavailable_for.
+// isTimed reports whether on_unavailable_for ends the rule of p. It doesn't apply to soft buckets.
+func (s clusterStatus) isTimed(p api.Policy) bool {
+	return p.OnUnavailableFor > 0 && p.Mode != api.ModeSoft && s.enforces(p) && s.RuleOf(p) != failClosed
+}
+
+func (s clusterStatus) hasOutlasted(p api.Policy) bool {
+	return s.lasted > time.Duration(p.OnUnavailableFor)
+}
+
+// Caveat says when the fallback of p begins or ends, or returns "". The status can't tell when leases run out.
 func (s clusterStatus) Caveat(p api.Policy) (text string) {
 	if p.Mode == api.ModeLeased || p.Mode == api.ModeAuto {
 		text = " (once leases run out)"
 	}
-	hasSoftBuckets := p.Mode == api.ModeSoft && s.RuleOf(p) == limitLocally
-	if p.OnUnavailableFor > 0 && !hasSoftBuckets && s.enforces(p) {
-		text += " (for the first " + p.OnUnavailableFor.String() + ", then closed)"
+	switch {
+	case !s.isTimed(p):
+		return text
+	case s.hasOutlasted(p):
+		return text + " (the outage has outlasted " + p.OnUnavailableFor.String() + ")"
 	}
-	return text
+	return text + " (for the first " + p.OnUnavailableFor.String() + ", then closed)"
+}
+
+// InAnyOutage says what p does in any outage.
+func (s clusterStatus) InAnyOutage(p api.Policy) string {
+	if s.isTimed(p) {
+		return s.RuleOf(p).Effect + " After " + p.OnUnavailableFor.String() + ", takes fail."
+	}
+	return s.RuleOf(p).Effect
 }
 
 // FallbackOf returns what p does right now, or nil if the outage doesn't affect it.
@@ -72,7 +107,15 @@ func (s clusterStatus) FallbackOf(p api.Policy) *fallback {
 	if hasOneShard && !s.hasStopped(api.Slot(p.Name)) {
 		return nil
 	}
-	return s.RuleOf(p)
+	switch rule := s.RuleOf(p); {
+	case !s.isTimed(p):
+		return rule
+	case s.hasOutlasted(p):
+		return failClosedByNow
+	case rule == failOpen:
+		return failOpenAtFirst
+	}
+	return limitLocallyAtFirst
 }
 
 func (s clusterStatus) hasStopped(slot uint16) bool {
@@ -90,7 +133,8 @@ type fallbackGroup struct {
 
 // group sorts the affected policies by their fallback, starting with those that have no limit.
 func (s clusterStatus) group(policies ...api.Policy) (groups []fallbackGroup) {
-	for _, f := range []*fallback{failOpen, limitLocally, failClosed} {
+	order := []*fallback{failOpen, failOpenAtFirst, limitLocally, limitLocallyAtFirst, failClosedByNow, failClosed}
+	for _, f := range order {
 		members := slices.DeleteFunc(slices.Clone(policies), func(p api.Policy) bool { return s.FallbackOf(p) != f })
 		if shown := min(len(members), maxRows); shown > 0 {
 			groups = append(groups, fallbackGroup{f, members[:shown], len(members) - shown})

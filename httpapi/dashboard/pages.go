@@ -8,10 +8,12 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/policy/describe"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/observe/health"
 )
 
@@ -33,6 +35,7 @@ func overviewPage(req *pageRequest) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	req.Status.measureOutage(data.Charts.traffic)
 	data.Table.Traffic = data.Charts.traffic
 	data.Table.Status = req.Status
 	if req.SeesCluster() {
@@ -62,6 +65,7 @@ func policyPage(req *pageRequest) (any, error) {
 		Overrides api.OverrideList
 		Bans      api.OverrideList
 		History   api.RevisionList
+		LimitsSet map[uint64][]api.Limit // by the revisions in History
 		Top       api.Top
 		Fallbacks []fallbackGroup
 	}
@@ -75,8 +79,14 @@ func policyPage(req *pageRequest) (any, error) {
 		req.get(fmt.Sprintf("/v1/top?by=taken&n=%d&policy=%s", maxRows, url.QueryEscape(name)), &data.Top),
 		req.loadStatus(),
 	)
+	req.Status.measureOutage(data.Charts.traffic)
 	data.Fallbacks = req.Status.group(data.Policy)
 	data.History.Revisions = data.History.Revisions[:min(maxRows, len(data.History.Revisions))]
+	hurried, cancel := req.within(time.Second) // an outage mustn't delay the status
+	defer cancel()
+	data.LimitsSet = overrides.LimitsSetBy(data.History.Revisions, func(key string) (api.Explanation, error) {
+		return explainKey(hurried, name, key)
+	})
 	return data, err
 }
 

@@ -84,6 +84,7 @@ func policiesPage(req *pageRequest) (any, error) {
 	var t policyTable
 	err := cmp.Or(
 		req.listPolicies(query.Encode(), &t.PolicyList), req.get("/v1/traffic?gaps=true", &t.Traffic), req.loadStatus())
+	req.Status.measureOutage(t.Traffic)
 	t.Status = req.Status
 	return t, err
 }

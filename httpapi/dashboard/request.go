@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -31,6 +32,10 @@ type pageRequest struct {
 	searchUsage SearchUsage
 	secret      string
 	response    http.ResponseWriter
+	rejected    form
+	route       string       // Page, before an error or a question has replaced it
+	sawOutage   *atomic.Bool // shared by the copies of this request; nil on the login page
+	ifRevision  uint64       // if not 0, a change fails if its override has changed since this policy revision
 }
 
 // CanWrite reports whether the visitor may reset buckets and add overrides.
@@ -59,6 +64,10 @@ func (req *pageRequest) apiRequest() *http.Request {
 	if req.secret != "" {
 		r.Header.Set("Authorization", "Bearer "+req.secret)
 	}
+	if req.ifRevision != 0 {
+		r.Header.Set("If-Match", strconv.Quote(strconv.FormatUint(req.ifRevision, 10)))
+		r.Header.Set(api.HeaderScope, api.ScopeOverrides)
+	}
 	return r
 }
 
@@ -73,6 +82,9 @@ func (req *pageRequest) send(method, target string, body any) ([]byte, error) {
 	r.Method, r.URL = method, &url.URL{Path: path, RawQuery: query}
 	r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(text)), int64(len(text))
 	req.api.ServeHTTP(w, r)
+	if w.status >= http.StatusInternalServerError {
+		req.noteOutage()
+	}
 	return w.Bytes(), w.problem()
 }
 

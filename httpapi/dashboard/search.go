@@ -171,7 +171,11 @@ func (s *search) readUsage(req *pageRequest, policies ...string) error {
 		return err
 	}
 	add := func(key, policy string) { s.add(key, policy, "usage") }
-	return req.searchUsage(req.Context(), policies, s.Text, s.tag, add)
+	err := req.searchUsage(req.Context(), policies, s.Text, s.tag, add)
+	if err != nil && api.AsProblem(err).Code == api.NoLeader {
+		req.noteOutage()
+	}
+	return err
 }
 
 // fullNames returns the names of some policies and of their anonymous parts.

@@ -154,16 +154,52 @@ addEventListener("htmx:afterSwap", draw);
 addEventListener("resize", draw);
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", draw);
 
-// A refresh keeps the focus, and waits while text is selected.
-let focused;
-addEventListener("htmx:beforeRequest", e => (document.hidden || String(getSelection())) && e.preventDefault());
-addEventListener("htmx:beforeSwap", () => focused = document.querySelector("#live a:focus")?.href);
-addEventListener("htmx:afterSwap", () => [...document.links].find(a => a.href === focused)?.focus({preventScroll: true}));
+addEventListener("htmx:beforeRequest", e => document.hidden && e.preventDefault());
+
+// A refresh waits while the visitor fills in a form. It also waits for a selection, unless the status has changed.
+const statusOf = live => [...live.querySelectorAll(".health:not(#stale) h1, .notice, .tag")].map(e => e.textContent).join();
+function mustWait(live, next) {
+  const isEditing = live.querySelector("details[open], input:focus:not([hx-preserve])");
+  return !!isEditing || !!String(getSelection()) && statusOf(live) === statusOf(next);
+}
+
+// An error such as "there is no such policy" replaces the page, but an unavailable node's leaves the old data.
+addEventListener("htmx:beforeSwap", ({detail}) => {
+  const next = new DOMParser().parseFromString(detail.serverResponse, "text/html").getElementById("live");
+  detail.isError = !next || detail.xhr.status === 429 || detail.xhr.status >= 500;
+  const waits = !detail.isError && mustWait(detail.target, next);
+  detail.shouldSwap = !detail.isError && !waits;
+  document.getElementById("paused").hidden = !waits;
+});
+
+// A refresh keeps the focus and the scroll positions.
+const cards = () => [...document.querySelectorAll("section")];
+const nameOf = card => card.querySelector("h2")?.firstChild.textContent;
+let before;
+addEventListener("htmx:beforeSwap", () => before = {
+  link: document.querySelector("#live a:focus")?.href,
+  top: scrollY,
+  left: new Map(cards().map(card => [nameOf(card), card.scrollLeft])),
+});
+addEventListener("htmx:afterSwap", () => {
+  [...document.links].find(a => a.href === before.link)?.focus({preventScroll: true});
+  cards().forEach(card => card.scrollLeft = before.left.get(nameOf(card)) ?? 0);
+  scrollTo(scrollX, before.top);
+});
+
+// The result of a form is reported once, because it may no longer be true after Back or a reload.
+const address = new URL(location);
+if (address.searchParams.has("done")) {
+  ["done", "replaced"].forEach(name => address.searchParams.delete(name));
+  history.replaceState(null, "", address);
+}
+addEventListener("pageshow", e => e.persisted && location.reload());
 
 // After a failed refresh, the headline gives the age of the data. The browser's clock may differ from the node's.
 let updatedAt = Date.now();
 addEventListener("htmx:afterSwap", () => updatedAt = Date.now());
 addEventListener("htmx:afterRequest", e => {
+  if (!document.getElementById("stale")) return; // the page has stopped refreshing
   const seconds = (Date.now() - updatedAt) / 1000;
   const [unit, length] = [["hour", 3600], ["minute", 60]].find(([, n]) => seconds >= 2 * n) ?? ["second", 1];
   document.getElementById("age").textContent = `${Math.floor(seconds / length)} ${unit}s ago`;

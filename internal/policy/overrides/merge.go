@@ -64,27 +64,54 @@ func Merge(p *api.Policy, current *api.Override, day int64, merge *api.Override)
 	return policydoc.Merge(p, &base, merge.LimitFields)
 }
 
-// obstacle says what else a merge would change, and what to do instead, or returns "".
-func obstacle(current, merge *api.Override) string {
+// Obstacle is what a merge would change besides its numbers, so that it is rejected.
+type Obstacle int
+
+// The obstacles. Each names the override that applies now.
+const (
+	NoObstacle      Obstacle = iota
+	PermanentAction          // an allow or a deny, under which no limits apply
+	TemporaryAction          // likewise
+	ShorterWider             // a temporary override of a pattern or network, which the merge would outlast
+	TemporaryPlan            // a trial or a pending change; no write keeps it beneath limits
+	TemporaryLimits          // which a permanent merge would make permanent
+	PermanentLimits          // which wouldn't come back after a temporary merge
+)
+
+// ObstacleTo returns why a merge into the current override is rejected.
+func ObstacleTo(current, merge *api.Override) Obstacle {
 	isOwn, isTemporary := current.ID() == merge.ID(), IsTemporary(current)
 	endsLater := !IsTemporary(merge) || Left(merge) > Left(current)+sameEnd
 	switch {
 	case current.Action != "" && !isTemporary:
-		return "no limits apply under that; to limit these keys again, remove that override first"
+		return PermanentAction
 	case current.Action != "":
-		return "no limits apply while that lasts; merge when it has ended"
+		return TemporaryAction
 	case isTemporary && !isOwn && endsLater:
-		return "this merge would outlast that; give it a ttl of at most " + TTL(current)
-	case isTemporary && isOwn && current.Plan != "": // no write keeps a temporary plan beneath limits
-		return "a merge would end that plan immediately; merge when it has ended, or give the key a larger plan with " +
-			endOf(current) + ", which keeps the end time and the next plan. If there is none, add one to the policy"
+		return ShorterWider
+	case isTemporary && isOwn && current.Plan != "":
+		return TemporaryPlan
 	case isTemporary && !IsTemporary(merge):
-		return "this merge would make that permanent; give it " + endOf(current)
+		return TemporaryLimits
 	case !isTemporary && isOwn && len(Ended(current, merge)) > 0 && IsTemporary(merge):
-		return "only a plan comes back after a temporary override; " +
-			"merge without a ttl, and merge these numbers back later"
+		return PermanentLimits
 	}
-	return ""
+	return NoObstacle
+}
+
+// obstacle says what else a merge would change, and what to do instead, or returns "".
+func obstacle(current, merge *api.Override) string {
+	return map[Obstacle]string{
+		PermanentAction: "no limits apply under that; to limit these keys again, remove that override first",
+		TemporaryAction: "no limits apply while that lasts; merge when it has ended",
+		ShorterWider:    "this merge would outlast that; give it a ttl of at most " + TTL(current),
+		TemporaryPlan: "a merge would end that plan immediately; merge when it has ended, or give the key a larger " +
+			"plan with " + endOf(current) + ", which keeps the end time and the next plan. " +
+			"If there is none, add one to the policy",
+		TemporaryLimits: "this merge would make that permanent; give it " + endOf(current),
+		PermanentLimits: "only a plan comes back after a temporary override; " +
+			"merge without a ttl, and merge these numbers back later",
+	}[ObstacleTo(current, merge)]
 }
 
 // MayRefuseMerge reports whether a temporary or a permanent merge for a key would be rejected. current may be nil.

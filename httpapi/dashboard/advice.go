@@ -1,0 +1,92 @@
+package dashboard
+
+import (
+	"slices"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// checkIntent refuses the edits that the API accepts, but that support rarely means. The visitor can still force them.
+func checkIntent(req *pageRequest, policy string, o *api.Override) error {
+	if req.FormValue("force") == "true" || overrides.IsBan(o) {
+		return nil
+	}
+	if o.TTL > 0 && o.Plan == "" {
+		return checkNoLockout(req)
+	}
+	if overrides.IsTemporary(o) || o.Plan == "" && o.Action == "" {
+		return nil
+	}
+	x, _ := explainKey(req, policy, o.Key) // the edit itself will say what is wrong
+	current := x.Override
+	if current == nil {
+		return nil
+	}
+	isOwn := current.Key == o.Key
+	hasTerms := slices.ContainsFunc(overrides.Of(current), func(layer *api.Override) bool { return layer.Action == "" })
+	if o.Action != "" && isOwn && hasTerms {
+		return fieldError(api.NeedsForce, "expires", "without an end date, this replaces the key's plan or limits, "+
+			"and removing it won't bring them back; enter an end date")
+	}
+	lasting := (&bucket{Explanation: x}).Lasting()
+	isInherited := lasting != nil && overrides.IsShared(*lasting) && !(isOwn && overrides.Permanent(current) != nil)
+	if o.Plan != "" && o.StartsOn == 0 && isInherited && lasting.Plan == o.Plan {
+		return fieldError(api.NeedsForce, "plan", "this plan already comes from a prefix or a network, and later "+
+			"changes there would no longer apply here; to undo an override, use Remove override instead")
+	}
+	return nil
+}
+
+// checkNoLockout refuses to raise a quota until a date, because its usage still counts when the quota drops back.
+func checkNoLockout(req *pageRequest) error {
+	for _, l := range shownLimits(req) {
+		isQuota := wire.TraitsOf(l).Window && (l.Per == api.Month || time.Duration(l.Per) > 24*time.Hour)
+		if !isQuota || l.Overage || req.formInt("rate."+l.Name) <= l.Rate {
+			continue
+		}
+		advice := "end the override together with the period"
+		if l.Credits {
+			advice = "use Add credits instead, or " + advice
+		}
+		return fieldError(api.NeedsForce, "rate."+l.Name, "what the key has used still counts after the end date, "+
+			"so it could be locked out for the rest of its period; %s", advice)
+	}
+	return nil
+}
+
+// explainConflict says in the form's terms why the API has rejected a merge. It returns other errors unchanged.
+func explainConflict(req *pageRequest, policy string, merge api.Override, err error) error {
+	if err == nil || api.AsProblem(err).Code != api.Conflict {
+		return err
+	}
+	x, _ := explainKey(req, policy, merge.Key)
+	if x.Override == nil {
+		return err
+	}
+	end := time.Now().UTC().Add(overrides.Left(x.Override)).Format("Jan 2, 2006")
+	conflict := func(field, format string, args ...any) error {
+		return fieldError(api.Conflict, field, "nothing was changed: "+format, args...)
+	}
+	if merge.Until != "" { // only the node can resolve it, so assume the latest end
+		merge.TTL = api.Duration(366 * 24 * time.Hour)
+	}
+	switch overrides.ObstacleTo(x.Override, &merge) {
+	case overrides.PermanentAction, overrides.TemporaryAction:
+		return conflict("override_action", "no limits apply while all takes are allowed or denied; "+
+			"remove that override first, or check Replace")
+	case overrides.TemporaryPlan:
+		return conflict("", "new limits would end the key's plan, which lasts until %s. Under Change the plan, "+
+			"choose a larger plan and keep the current end date, or add credits if the policy has them. "+
+			"To end that plan now, check Replace", end)
+	case overrides.ShorterWider, overrides.TemporaryLimits:
+		return conflict("expires", "the key's current limits end on %s; "+
+			"enter an end date before that day, or check Replace to keep these limits for longer", end)
+	case overrides.PermanentLimits:
+		return conflict("expires", "the key's custom limits wouldn't come back after the end date; "+
+			"clear the date, and change the numbers back later")
+	}
+	return err
+}

@@ -1,0 +1,82 @@
+package dashboard
+
+import (
+	"net/url"
+	"strings"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// form is a form that the visitor has submitted with a mistake. The zero value is a fresh form.
+type form struct {
+	Problem *api.Problem
+	field   string     // that has the mistake, or "" if no single one does
+	values  url.Values // with those in the URL
+}
+
+// formTerms rewords the API's advice for visitors, who have fields and buttons instead of flags.
+var formTerms = strings.NewReplacer(
+	". To make the change as written, use force (--force, or ?force=true)", "",
+	"a merge without an end", "a change without an end date",
+	"add a ttl (--ttl)", "enter an end date",
+	"list that limit too, or use merge (--merge) to", "don't check Replace, to",
+	"without merge, list all limits that it should have", "enter all of its limits, and check Replace",
+)
+
+// formFields has the forms' fields for those API fields that have another name.
+var formFields = map[string][]string{"ttl": {"expires", "duration"}, "expires_at": {"expires"}}
+
+// fieldError returns a problem that belongs beside a field.
+func fieldError(code api.Code, field, format string, args ...any) error {
+	p := api.NewProblem(code, format, args...)
+	p.Errors = []api.FieldError{{Path: field, Message: p.Detail}}
+	return p
+}
+
+// reject makes the page show the submitted form again, with its input and the error.
+func (req *pageRequest) reject(err error) {
+	p := *api.AsProblem(err)
+	name, _, _ := strings.Cut(p.Detail, " ") // as in "amount must be at least 1"
+	if len(p.Errors) > 0 {
+		name, p.Detail = p.Errors[0].Path, p.Errors[0].Message
+	}
+	p.Detail = formTerms.Replace(p.Detail)
+	req.Problem = &p
+	req.rejected = form{Problem: &p, values: req.Form}
+	for _, field := range append([]string{name}, formFields[name]...) {
+		if req.PostForm.Has(field) {
+			req.rejected.field = field
+		}
+	}
+}
+
+func (f form) isFor(b *bucket) bool {
+	return f.values.Get("policy") == b.Name && (f.values.Get("anonymous") == "true") == b.Anonymous
+}
+
+// Form returns the bucket's form for an action.
+func (b *bucket) Form(action string) form {
+	if b.rejected.values.Get("action") != action {
+		return form{}
+	}
+	return b.rejected
+}
+
+// Value returns what the visitor has entered in a field, or its initial value in a fresh form.
+func (f form) Value(field string, initial any) any {
+	if f.Problem == nil {
+		return initial
+	}
+	return f.values.Get(field)
+}
+
+// At returns the problem if it belongs beside a field, or nil. The field "" stands for the whole form.
+func (f form) At(field string) *api.Problem {
+	if f.field != field {
+		return nil
+	}
+	return f.Problem
+}
+
+// Action returns the action of the button that has submitted the form.
+func (f form) Action() string { return f.values.Get("action") }
