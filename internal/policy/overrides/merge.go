@@ -101,17 +101,23 @@ func ObstacleTo(current, merge *api.Override) Obstacle {
 
 // obstacle says what else a merge would change, and what to do instead, or returns "".
 func obstacle(current, merge *api.Override) string {
-	return map[Obstacle]string{
-		PermanentAction: "no limits apply under that; to limit these keys again, remove that override first",
-		TemporaryAction: "no limits apply while that lasts; merge when it has ended",
-		ShorterWider:    "this merge would outlast that; give it a ttl of at most " + TTL(current),
-		TemporaryPlan: "a merge would end that plan immediately; merge when it has ended, or give the key a larger " +
-			"plan with " + endOf(current) + ", which keeps the end time and the next plan. " +
-			"If there is none, add one to the policy",
-		TemporaryLimits: "this merge would make that permanent; give it " + endOf(current),
-		PermanentLimits: "only a plan comes back after a temporary override; " +
-			"merge without a ttl, and merge these numbers back later",
-	}[ObstacleTo(current, merge)]
+	switch ObstacleTo(current, merge) {
+	case PermanentAction:
+		return "no limits apply under that; to limit these keys again, remove that override first"
+	case TemporaryAction:
+		return "no limits apply while that lasts; merge when it has ended"
+	case ShorterWider:
+		return "this merge would outlast that; give it a ttl of at most " + TTL(current)
+	case TemporaryPlan:
+		return "a merge would end that plan immediately; merge when it has ended, or give the key a larger plan with " +
+			endOf(current) + ", which keeps the end time and the next plan. If there is none, add one to the policy"
+	case TemporaryLimits:
+		return "this merge would make that permanent; give it " + endOf(current)
+	case PermanentLimits:
+		return "only a plan comes back after a temporary override; " +
+			"merge without a ttl, and merge these numbers back later"
+	}
+	return ""
 }
 
 // MayRefuseMerge reports whether a temporary or a permanent merge for a key would be rejected. current may be nil.
