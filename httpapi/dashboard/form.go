@@ -1,7 +1,9 @@
 package dashboard
 
 import (
+	"fmt"
 	"net/url"
+	"regexp"
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
@@ -18,6 +20,7 @@ type form struct {
 var formTerms = strings.NewReplacer(
 	". To make the change as written, use force (--force, or ?force=true)", "",
 	"a merge without an end", "a change without an end date",
+	"with a ttl", "with an end date",
 	"add a ttl (--ttl)", "enter an end date",
 	"list that limit too, or use merge (--merge) to", "don't check Replace, to",
 	"without merge, list all limits that it should have", "enter all of its limits, and check Replace",
@@ -31,6 +34,28 @@ func fieldError(code api.Code, field, format string, args ...any) error {
 	p := api.NewProblem(code, format, args...)
 	p.Errors = []api.FieldError{{Path: field, Message: p.Detail}}
 	return p
+}
+
+// afterMerge matches the API's error about a merged limit, and captures the limit, its field and the message.
+var afterMerge = regexp.MustCompile(`^after the merge, (\S+)\.(\w+): (.*)`)
+
+// withLimitField gives an error about one of o's limits the name of the form's field, such as rate.month.
+func withLimitField(o *api.Override, err error) error {
+	if err == nil {
+		return nil
+	}
+	p := api.AsProblem(err)
+	if m := afterMerge.FindStringSubmatch(p.Detail); m != nil {
+		return fieldError(p.Code, m[2]+"."+m[1], "%s", m[3])
+	}
+	for _, e := range p.Errors {
+		for i, l := range o.Limits {
+			if field, ok := strings.CutPrefix(e.Path, fmt.Sprintf("limits[%d].", i)); ok {
+				return fieldError(p.Code, field+"."+l.Name, "%s", e.Message)
+			}
+		}
+	}
+	return err
 }
 
 // reject makes the page show the submitted form again, with its input and the error.
