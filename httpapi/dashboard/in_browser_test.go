@@ -73,6 +73,7 @@ func TestEveryPageFitsAPhone(t *testing.T) {
 	f.put("sale", forSale)
 	f.override("sale", api.Override{Key: long, Plan: "pro"}, api.Override{Key: long[:90] + "*", Action: api.ActionBan, Reason: long})
 	f.follow("/ui/key?policy=sale&key="+long, "action=credit&amount=1000000&id="+long)
+	f.allows("sale", long) // for the customer's denials
 	b := f.browseAsWriter()
 	b.resize(360, 700)
 	for _, page := range pages {
