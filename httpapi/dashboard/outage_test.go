@@ -147,7 +147,7 @@ func TestOnlyAffectedPoliciesHaveAFallback(t *testing.T) {
 		},
 		"a time limit": {
 			[]uint32{1}, func(_ *api.Cluster, p *api.Policy) { p.OnUnavailableFor = day },
-			[]string{"Failing open: api (for the first 24h, then closed)."},
+			[]string{"Failing open: api (for the first 24h, then closed). Takes are unlimited until then, and fail"},
 		},
 		"soft, which ignores the time limit": {
 			[]uint32{1}, func(_ *api.Cluster, p *api.Policy) { p.Mode, p.OnUnavailableFor = api.ModeSoft, day },
