@@ -107,3 +107,13 @@ func TestDenialQueriesAcceptDurationsAndTimes(t *testing.T) {
 		Policy: "api", Key: "k", Since: now.Add(-2 * time.Hour), Until: now.Add(-time.Hour), Limit: defaultDenials,
 	})
 }
+
+func TestDenialQueriesAcceptOnlyABareTag(t *testing.T) {
+	queries := make(chan api.DenialQuery, 4)
+	node := newTestNode(t, func(c *Config) { c.Activity = denialSpy{queries: queries} })
+	wantResponse(t, node.get("/v1/denials?tag=acme"), 200)
+	testutil.Equal(t, "the tag", (<-queries).Tag, "acme")
+	for _, tag := range []string{"", "a*", "{acme}"} {
+		wantResponse(t, node.get("/v1/denials?tag="+tag), 400)
+	}
+}

@@ -72,6 +72,18 @@ func TestSearchFiltersStoredAndPendingRecords(t *testing.T) {
 	}
 }
 
+func TestSearchByTagFindsAllKeysOfOneCustomer(t *testing.T) {
+	l := NewLog(t.TempDir(), 1<<20)
+	for i, key := range []string{"other", "{a&b}", "{a&b}k1", "{a&b2}k1", "{other}a&b"} {
+		for range i + 1 {
+			l.deny(time.Duration(i)*time.Second, key)
+		}
+	}
+	wantCounts(t, l, api.DenialQuery{Tag: "a&b", Limit: 9}, 3, 2)
+	testutil.Must(t, l.flush())
+	wantCounts(t, l, api.DenialQuery{Tag: "a&b", Limit: 9}, 3, 2)
+}
+
 func TestAnonymousDenialsAreFoundUnderBothNames(t *testing.T) {
 	l := NewLog(t.TempDir(), 1<<20)
 	l.Add(noon, slices.Values([]*api.Denial{{Policy: "api", Key: "a"}, {Policy: "api:anonymous", Key: "b"}}))
