@@ -27,7 +27,8 @@ func TestTheAuditLogHasEveryChange(t *testing.T) {
 		{"POST", "/v1/policies", `{"name":"q",` + limits + `}`, `"action":"policy-post","policy":"q","result":"done"`},
 		{"POST", "/v1/policies/q/revert", `{"revision":10}`, `"action":"policy-revert","policy":"q","result":"done"`},
 		{"PUT", "/v1/policies/p/overrides", `{"key":"vip","reason":"pays",` + limits + `}`,
-			`"action":"override-put","policy":"p","override":"vip","reason":"pays","result":"done"`},
+			`"action":"override-put","policy":"p","override":"vip","reason":"pays",` +
+				`"limits":[{"name":"default","algorithm":"token_bucket","rate":1,"per":"1s","burst":1}],"result":"done"`},
 		{"DELETE", "/v1/policies/p/overrides?key=vip", "",
 			`"action":"override-delete","policy":"p","override":"vip","result":"done"`},
 		{"PATCH", "/v1/policies/p/overrides?force=true", `{"put":[{"network":"::1","action":"deny"}],"reason":"bots"}`,
