@@ -10,6 +10,13 @@ keys: list[str] = [Take("api", "a").key, Budget("team", "b").key.upper()]
 Take("api", 42, also=[Budget("team", 7)])
 """
 
+TAGS = """
+from rlstore import Client
+def upgrade(client: Client) -> None:
+    client.set_tag_plan("api", "acme", "pro", starts_on=17, ttl=60)
+    client.ban_tag("api", "acme", starts_on=17)  # type: ignore[call-arg]
+"""
+
 FRAMEWORKS = """
 from django.core.asgi import get_asgi_application
 from django.core.wsgi import get_wsgi_application
@@ -24,6 +31,10 @@ def wrap(client: Client, async_client: AsyncClient) -> None:
 
 def test_a_key_field_accepts_an_integer_and_can_be_read_as_text(tmp_path):
     check_types(PROGRAM, tmp_path)
+
+
+def test_the_options_of_tag_methods_are_checked(tmp_path):
+    check_types(TAGS, tmp_path)
 
 
 def test_the_middleware_fits_django_and_starlette(tmp_path):
