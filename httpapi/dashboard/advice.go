@@ -47,7 +47,10 @@ func checkNoLockout(req *pageRequest) error {
 		if !isQuota || l.Overage || req.formInt("rate."+l.Name) <= l.Rate {
 			continue
 		}
-		advice := "end the override together with the period"
+		advice := "enter the period's last day and make the change anyway"
+		if isBilled(l) {
+			advice = "choose to end with the billing period"
+		}
 		if l.Credits {
 			advice = "use Add credits instead, or " + advice
 		}

@@ -23,7 +23,8 @@ type customer struct {
 	Tag      string
 	Keys     []member
 	Total    int
-	NextPage int // 0 on the last one
+	NextPage int    // 0 on the last one
+	Missed   string // one of the keys that don't start with the tag, so that its pattern misses them, or ""
 	*search
 
 	// Only on the customer's own page, and only if a pattern can stand for the tag.
@@ -111,6 +112,9 @@ func findCustomer(req *pageRequest, tag string, list api.PolicyList, timeout tim
 	}
 
 	keys := slices.Sorted(maps.Keys(buckets))
+	if i := slices.IndexFunc(keys, func(key string) bool { return leadingTag(key) == "" }); i >= 0 {
+		c.Missed = keys[i]
+	}
 	page := int(min(max(0, req.formInt("page")), int64(len(keys)/keysPerPage)))
 	c.Total, keys = len(keys), keys[page*keysPerPage:]
 	if len(keys) > keysPerPage {

@@ -31,6 +31,8 @@ func TestCustomersAndForms(t *testing.T) {
 	for name, check := range map[string]func(*testing.T, *fixture){
 		"customer": checkSupportChangesAllKeysOfACustomer,
 		"denials":  checkACustomersDenialsAreFound,
+		"coverage": checkOnlyCoveredKeysArePromisedATagsPlan,
+		"quota":    checkTheAdviceForAQuotaFitsItsForm,
 		"remove":   checkASecondClickRemovesNothingMore,
 		"advice":   checkAFormKeepsItsInputAndSaysWhatToDo,
 	} {
@@ -85,6 +87,32 @@ func checkACustomersDenialsAreFound(t *testing.T, f *fixture) {
 	}
 }
 
+func checkOnlyCoveredKeysArePromisedATagsPlan(t *testing.T, f *fixture) {
+	const warning, link = "don't cover", "To change the plan of all keys"
+	f.take("saas", "{wayne}k1", 1)
+	wantWithout(t, textOf(f.page("/ui/customer?tag=wayne")), warning)
+	f.page("/ui/key?policy=saas&key={wayne}k1", link)
+
+	f.take("saas", "user:{wayne}:7", 1)
+	wantInOrder(t, textOf(f.page("/ui/customer?tag=wayne")), warning, "user:{wayne}:7", "All keys in")
+	wantWithout(t, f.page("/ui/key?policy=saas&key=user:{wayne}:7"), link)
+	wantWithout(t, f.page("/ui/key?policy=saas&key={a*}k1"), link, "/ui/denials?tag=")
+}
+
+func checkTheAdviceForAQuotaFitsItsForm(t *testing.T, f *fixture) {
+	f.put("unbilled", `{name: unbilled, limits: [{name: month, algorithm: fixed_window, rate: 100, per: month}]}`)
+	for policy, want := range map[string]string{
+		"saas":     "choose to end with the billing period",
+		"unbilled": "enter the period's last day and make the change anyway",
+	} {
+		page := "/ui/key?key=busy&policy=" + policy
+		form := formOf(f.page(page), "override")
+		form.Set("rate.month", "2000")
+		_, body := f.send("POST "+page, form.Encode(), "Cookie", f.login(rootToken))
+		wantInOrder(t, textOf(body), want)
+	}
+}
+
 func checkASecondClickRemovesNothingMore(t *testing.T, f *fixture) {
 	const page = "/ui/key?key=twice&policy=saas"
 	f.override("saas", api.Override{Key: "twice", Plan: "pro"}, api.Override{Key: "twice", Action: "deny", TTL: day})
@@ -96,6 +124,7 @@ func checkASecondClickRemovesNothingMore(t *testing.T, f *fixture) {
 func checkAFormKeepsItsInputAndSaysWhatToDo(t *testing.T, f *fixture) {
 	f.override("saas", api.Override{Key: "paying", Plan: "pro"}, api.Override{Key: "trial", Plan: "pro", TTL: 14 * day},
 		api.Override{Key: "{paying}*", Plan: "pro"}, api.Override{Key: "{trial}*", Plan: "pro", TTL: 3 * day})
+	nextWeek := time.Now().UTC().AddDate(0, 0, 7).Format(time.DateOnly)
 	for _, tt := range []struct {
 		key, action, input string
 		field, want        string // the error follows that field, or the button
@@ -110,6 +139,7 @@ func checkAFormKeepsItsInputAndSaysWhatToDo(t *testing.T, f *fixture) {
 		{"{paying}k1", "plan", "plan=pro", "plan", "already comes from a prefix", true},
 		{"paying", "plan", "plan=pro&starts_on=32", "starts_on", "", false},
 		{"paying", "plan", "plan=pro&expires=2999-01-01", "expires", "", false},
+		{"trial", "plan", "plan=max&expires=" + nextWeek + "&until=renewal", "expires", "not both", false},
 		{"paying", "ban", "duration=soon", "duration", "is not a duration", false},
 		{"paying", "credit", "amount=-5", "amount", "", false},
 		{"2001:db8::1", "ban", "", "", "none would match", true},

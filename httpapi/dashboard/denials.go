@@ -39,7 +39,7 @@ func denialsPage(req *pageRequest) (any, error) {
 
 // load searches the denials.
 func (t *denialTable) load(req *pageRequest, query url.Values) error {
-	t.KeyTag = tagOf(query.Get("key"))
+	t.KeyTag = searchableTag(query.Get("key"))
 	return req.get("/v1/denials?include=rule&"+query.Encode(), &t.DenialList)
 }
 

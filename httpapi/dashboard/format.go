@@ -38,7 +38,8 @@ func templateFuncs(keyLength int) template.FuncMap {
 		"latency": formatLatency,
 		"blocks":  describe.Blocks, "signed": func(n uint64) int64 { return int64(min(n, math.MaxInt64)) },
 
-		"isShared": overrides.IsShared, "changeTarget": changeTarget, "parseTime": parseTime, "tagOf": tagOf,
+		"isShared": overrides.IsShared, "changeTarget": changeTarget, "parseTime": parseTime,
+		"tagOf": tagOf, "leadingTag": leadingTag,
 		"prefix": func(pattern string) string { return strings.TrimSuffix(pattern, "*") },
 
 		"planLimits": func(p api.Policy, plan string) []api.Limit { return policy.PlanLimits(&p, plan) },

@@ -54,6 +54,22 @@ type keyData struct {
 	IsOnlyATag bool // then links to it would lead support to change the wrong key
 }
 
+// searchableTag is like [tagOf], but returns "" for a tag that the API rejects, such as "a*".
+func searchableTag(key string) string {
+	if tag := tagOf(key); api.CheckTag(tag) == nil {
+		return tag
+	}
+	return ""
+}
+
+// leadingTag returns a key's tag if that tag's plans and bans cover the key, or "".
+func leadingTag(key string) string {
+	if tag := searchableTag(key); strings.HasPrefix(key, "{"+tag+"}") {
+		return tag
+	}
+	return ""
+}
+
 // tagOf returns a key's tag, or "" if it has none.
 func tagOf(key string) string {
 	if tag := api.Tag(key); tag != key {
