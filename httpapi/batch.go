@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"net/http"
+	"slices"
 	"strconv"
 
 	"github.com/rlstore/rlstore/api"
@@ -15,6 +16,9 @@ type batchBody struct {
 	Requests []takeBody `json:"requests"`
 }
 
+// errEmptyBatch has no counterpart for too many requests, which decodeJSON rejects.
+var errEmptyBatch = api.NewProblem(api.InvalidRequest, "the batch has 0 requests; it must have 1 to %d", api.MaxBatch)
+
 func (h *Handler) takeBatch(w http.ResponseWriter, r *request) error {
 	var body batchBody
 	binary, err := h.host.ReadOperations(r, &body, false)
@@ -25,103 +29,123 @@ func (h *Handler) takeBatch(w http.ResponseWriter, r *request) error {
 		return h.serveBinary(w, r, binary)
 	}
 	results := make([]api.BatchResult, len(body.Requests))
-	sections, err := body.parse(results)
+	out := batchResults{
+		succeed: func(place int, res *result) { results[place].Decision = new(h.decision(r, res)) },
+		fail:    func(place int, err error) { results[place].Error = r.problemOf(err) },
+	}
+	takes, err := body.parse(out)
 	if err != nil {
 		return err
 	}
-	opts := limiter.Options{ErrorsAsResults: true, IsAbandoned: isAbandoned(r, body.Requests)}
-	for i, s := range sections {
-		if err := h.fillResults(r, &s.Batch, opts, s.results); err != nil && i == 0 {
-			return err
-		} else if err != nil { // the caller must not repeat the earlier sections
-			s.fail(err)
-		}
-	}
-	for _, res := range results {
-		if res.Error != nil {
-			r.addIDs(res.Error)
-		}
+	if err := h.runSections(r, takes, out); err != nil {
+		return err
 	}
 	return respondOK(w, api.BatchResponse{Results: results})
+}
+
+// parse returns the valid takes, and fails the others.
+func (body *batchBody) parse(out batchResults) (takes sections, _ error) {
+	if len(body.Requests) == 0 {
+		return nil, errEmptyBatch
+	}
+	for i := range body.Requests {
+		op := multibudget.Request{Op: wire.Op{Kind: wire.Take}}
+		switch err := parseOp(&op, &body.Requests[i]); {
+		case err == nil:
+			takes.add(i, &op)
+		case body.Atomic:
+			p := api.AsProblem(err)
+			return nil, api.NewProblem(p.Code, "request %d: %s", i, p.Detail)
+		default:
+			out.fail(i, err)
+		}
+	}
+	if !body.Atomic {
+		return takes, nil
+	}
+	if len(takes) > 1 {
+		return nil, api.NewProblem(api.InvalidRequest,
+			"an atomic batch can have at most %d requests, and each budget in also counts as one", api.MaxBatch)
+	}
+	takes[0].Atomic = true
+	return takes, nil
+}
+
+// batchResults receives the outcome of each request, with its place in the JSON batch.
+type batchResults struct {
+	succeed func(place int, res *result) // res is valid only during the call
+	fail    func(place int, err error)
+}
+
+// problemOf returns the problem for one request of a batch.
+func (r *request) problemOf(err error) *api.Problem {
+	p := new(*api.AsProblem(err))
+	r.addIDs(p)
+	return p
 }
 
 // section is a run of requests that fits in one binary batch. Only requests with several budgets need more than one.
 type section struct {
 	multibudget.Writer
-	results []api.BatchResult // those of invalid takes already contain their errors
+	places    []int // of its requests in the JSON batch
+	mustCount bool  // see [mustCount]
 }
 
-// parse returns the valid takes. results has an element for each request.
-func (body *batchBody) parse(results []api.BatchResult) ([]*section, error) {
-	if len(body.Requests) == 0 { // decodeJSON rejects too many
-		return nil, api.NewProblem(api.InvalidRequest, "the batch has 0 requests; it must have 1 to %d", api.MaxBatch)
+type sections []*section
+
+func (list *sections) add(place int, op *multibudget.Request) {
+	if n := len(*list); n == 0 || (*list)[n-1].N+op.Len() > api.MaxBatch {
+		*list = append(*list, new(section))
 	}
-	var sections []*section
-	var s *section
-	var start int // of s in results
-	for i := range body.Requests {
-		op := multibudget.Request{Op: wire.Op{Kind: wire.Take}}
-		if err := parseOp(&op, &body.Requests[i]); err != nil {
-			p := api.AsProblem(err)
-			if body.Atomic {
-				return nil, api.NewProblem(p.Code, "request %d: %s", i, p.Detail)
-			}
-			results[i].Error = p
-			continue
-		}
-		if s == nil || s.N+op.Len() > api.MaxBatch {
-			s, start = new(section), i
-			s.Atomic = body.Atomic
-			sections = append(sections, s)
-		}
-		s.Add(&op)
-		s.results = results[start : i+1]
-	}
-	if body.Atomic && len(sections) > 1 {
-		return nil, api.NewProblem(api.InvalidRequest,
-			"an atomic batch can have at most %d requests, and each budget in also counts as one", api.MaxBatch)
-	}
-	return sections, nil
+	s := (*list)[len(*list)-1]
+	s.Add(op)
+	s.places = append(s.places, place)
+	s.mustCount = s.mustCount || mustCount(op)
 }
 
-// fail gives err to the requests that have no result.
-func (s *section) fail(err error) {
-	for i, res := range s.results {
-		if res.Error == nil && res.Decision == nil {
-			s.results[i].Error = new(*api.AsProblem(err))
+// runSections decides the sections in order. It returns an error only if the first one has failed as a whole, because
+// the caller must not repeat a section that was applied.
+func (h *Handler) runSections(r *request, list sections, out batchResults) error {
+	mayBeDropped := !slices.ContainsFunc(list, func(s *section) bool { return s.mustCount })
+	opts := limiter.Options{ErrorsAsResults: true, IsAbandoned: mayBeDropped && r.hasHungUp()}
+	for i, s := range list {
+		undecided, err := h.runSection(r, s, opts, out)
+		if err != nil && i == 0 {
+			return err
+		}
+		for _, place := range undecided {
+			out.fail(place, err)
 		}
 	}
+	return nil
 }
 
-// fillResults runs a batch from [batchBody.parse], and fills in the results that have no error yet.
-func (h *Handler) fillResults(r *request, b *wire.Batch, opts limiter.Options, results []api.BatchResult) error {
-	encoded, err := r.do(b, opts)
+// runSection delivers the results of a section. After an error, it returns the places that have none.
+func (h *Handler) runSection(r *request, s *section, opts limiter.Options, out batchResults) (rest []int, _ error) {
+	rest = s.places
+	encoded, err := r.do(&s.Batch, opts)
 	if err != nil {
-		return err
+		return rest, err
 	}
 	reply, err := wire.DecodeReply(encoded)
 	if err != nil {
-		return err
+		return rest, err
 	}
-	i := 0
 	var res result
-	for res.op = range multibudget.Requests(b) {
-		for results[i].Error != nil {
-			i++
-		}
+	for res.op = range multibudget.Requests(&s.Batch) {
 		switch err := res.read(reply); {
 		case err == nil:
-			results[i].Decision = new(h.decision(r, &res))
-		case res.Code == api.NotLeader: // only the limiter reports it; the Go client follows the leader
-			results[i].Error = h.Limiter.NotLeaderForKey(res.op.Policy, res.op.Key)
+			out.succeed(rest[0], &res)
+		case res.Code == api.NotLeader && !res.op.Kind.ActsOnHold(): // only the limiter reports it, not an edge
+			out.fail(rest[0], h.Limiter.NotLeaderForKey(res.op.Policy, res.op.Key))
 		case res.Status == wire.StatusError:
-			results[i].Error = api.AsProblem(err)
+			out.fail(rest[0], err)
 		default:
-			return err
+			return rest, err
 		}
-		i++
+		rest = rest[1:]
 	}
-	return nil
+	return nil, nil
 }
 
 // serveBinary runs a binary batch and sends a binary reply.

@@ -21,7 +21,7 @@ func serveOp(kind wire.Kind) routeFunc {
 		afterMS := uint32(q.count("after_ms", 0, api.MaxWait))
 		wantsHeld := q.flag("held", false) || afterMS > 0
 		stale := q.choice("consistency", "linearizable", "stale") == "stale" || wantsHeld
-		hold, err := holdInPath(r, kind)
+		hold, err := parseHold(kind, mux.Vars(r.Request)["id"])
 		if err := cmp.Or(q.err, err); err != nil {
 			return err
 		}
@@ -60,8 +60,8 @@ func serveOp(kind wire.Kind) routeFunc {
 	}
 }
 
-// holdInPath returns the reservation or permit named in the URL, or nil if this kind of operation doesn't act on one.
-func holdInPath(r *request, kind wire.Kind) (*wire.HoldArgs, error) {
+// parseHold returns the reservation or permit with this ID, or nil if this kind of operation doesn't act on one.
+func parseHold(kind wire.Kind, text string) (*wire.HoldArgs, error) {
 	if !kind.ActsOnHold() {
 		return nil, nil
 	}
@@ -69,7 +69,7 @@ func holdInPath(r *request, kind wire.Kind) (*wire.HoldArgs, error) {
 	if kind.ActsOnPermit() {
 		parse = wire.ParsePermit
 	}
-	id, err := parse(mux.Vars(r.Request)["id"])
+	id, err := parse(text)
 	return &wire.HoldArgs{ID: id}, err
 }
 

@@ -47,6 +47,8 @@ func (node *testNode) callRoute(r Route, policy string, headers ...string) respo
 		body = fmt.Sprintf(`{"policy":%q,"key":"k","id":"g"}`, policy)
 	case "pause":
 		body = fmt.Sprintf(`{"policy":%q,"key":"k","duration":"1s"}`, policy)
+	case "batch":
+		body = fmt.Sprintf(`{"requests":[{"op":"peek","policy":%q,"key":"k"}]}`, policy)
 	case "take-batch":
 		body = `{"requests":[` + body + `]}`
 	case "policy-post":
