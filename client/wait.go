@@ -140,7 +140,10 @@ func (t *waitingTake) send(ctx context.Context, maxWait time.Duration) (Decision
 }
 
 func (c *Client) joinLine(item *batcher.Item, maxWaitMS int64) (*line.Call[Decision], error) {
-	wish := line.Wish{IsHold: item.Kind.MakesHold(), Cost: item.Cost, Costs: item.Costs, RequestID: item.RequestID}
+	wish := line.Wish{
+		IsHold: item.Kind.MakesHold(), IsPermit: item.Kind == wire.Acquire,
+		Cost: item.Cost, Costs: item.Costs, RequestID: item.RequestID,
+	}
 	call, err := c.lines.Join(lineOf(item), wish, time.Duration(maxWaitMS)*time.Millisecond)
 	if err != nil {
 		return nil, errClientClosed

@@ -99,9 +99,38 @@ func TestCallsWaitForAPermitInOrderAndOnlyOneAsks(t *testing.T) {
 
 		testutil.Must(t, held.Release(t.Context()))
 		calls.Wait()
-		testutil.Between(t, "the time until all have had a permit", time.Since(start), time.Second, 1100*time.Millisecond)
+		testutil.Between(t, "the time until all have had a permit", time.Since(start), time.Second, 2*time.Second)
 		for i := range cap(order) {
 			testutil.Equal(t, "the next call", <-order, i)
 		}
 	})
+}
+
+func TestAWaitForAPermitBacksOffButMissesNoRelease(t *testing.T) {
+	const ms = time.Millisecond
+	for name, tc := range map[string]struct {
+		isLocal                  bool
+		release, maxWait, latest time.Duration
+	}{
+		"in this process":       {true, 8000 * ms, time.Minute, 8000 * ms},
+		"elsewhere":             {false, 8000 * ms, time.Minute, 9000 * ms},
+		"elsewhere and soon":    {false, 120 * ms, time.Minute, 280 * ms},
+		"just before a timeout": {false, 7900 * ms, 8000 * ms, 8000 * ms},
+	} {
+		withProvider(t, func(t *testing.T, c *client.Client, link *link, store *rltest.Store) {
+			holder := store.Client()
+			if tc.isLocal {
+				holder = c
+			}
+			held, err := holder.Acquire(t.Context(), "slots", "k")
+			testutil.Must(t, err)
+			start, before := time.Now(), link.requests.Load()
+			time.AfterFunc(tc.release, func() { held.Release(t.Context()) })
+			p, err := c.Acquire(t.Context(), "slots", "k", client.MaxWait(tc.maxWait))
+			testutil.Must(t, err)
+			testutil.Equal(t, name, p.Allowed, true)
+			testutil.Between(t, name+": the wait", time.Since(start), tc.release, tc.latest)
+			testutil.Between(t, name+": the requests", link.requests.Load()-before, 2, 20)
+		})
+	}
 }

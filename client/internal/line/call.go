@@ -1,6 +1,7 @@
 package line
 
 import (
+	"cmp"
 	"container/list"
 	"context"
 	"errors"
@@ -17,6 +18,7 @@ var ErrClosed = errors.New("the wait queues are closed")
 // Wish is what a call asks for. Calls with equal ones can exchange their turns.
 type Wish struct {
 	IsHold    bool // a reservation or a permit
+	IsPermit  bool
 	Cost      int64
 	Costs     wire.Costs
 	RequestID string
@@ -113,10 +115,18 @@ func (c *Call[D]) Poll(denial D, retryAfter time.Duration) {
 	c.lines.mu.Lock()
 	defer c.lines.mu.Unlock()
 	c.line.isInOutage = false
-	wait := min(max(retryAfter, time.Millisecond), pollEvery)
-	wait += rand.N(wait / 8) // or the fastest process would win each time
 	c.line.denial, c.line.hasWaited, c.line.forecast.Gates = &denial, true, nil
-	c.putBack(c.sent.Add(wait))
+	c.putBack(c.nextPoll(retryAfter, pollEvery))
+	// With further budgets, this client may release the permit under another name, which doesn't wake the line.
+	if l := c.line; c.wish.IsPermit && !l.name.hasAlso() {
+		l.stuckSince = cmp.Or(l.stuckSince, c.sent)
+		l.backoffUntil = c.nextPoll(retryAfter, min(c.sent.Sub(l.stuckSince), rarestPoll))
+	}
+}
+
+func (c *Call[D]) nextPoll(retryAfter, atMost time.Duration) time.Time {
+	wait := max(min(retryAfter, atMost), time.Millisecond)
+	return c.sent.Add(wait + rand.N(wait/8)) // or the fastest process would win each time
 }
 
 // SitOutOutage returns a call whose request was not applied to the front of the queue, and reports whether it has. Only a
@@ -195,6 +205,8 @@ func (c *Call[D]) Allowed(decision D, a Answer) (holdsTurn bool) {
 	}
 	l.detach(c)
 	l.isInOutage = false
+	l.stuckSince = time.Time{}
+	l.backoffUntil = time.Time{}
 	l.pace.learn(&c.wish, c.turn.at, &a)
 	if !c.sent.Before(l.forecast.sent) {
 		l.forecast = forecast{a, c.sent, c.turn.at, now.Sub(c.sent)}

@@ -42,7 +42,9 @@ const (
 	// rounding is how far apart two answers can put the same moment.
 	rounding = 2 * time.Millisecond
 	// pollEvery is how often a call without a turn asks, unless this client frees something first.
-	pollEvery  = 50 * time.Millisecond
+	pollEvery = 50 * time.Millisecond
+	// rarestPoll bounds the backoff of a line that waits for a permit. With jitter, it stays below a second.
+	rarestPoll = 875 * time.Millisecond
 	outagePoll = lookahead / 4
 )
 
@@ -52,6 +54,8 @@ type Name struct {
 	Inline   string
 	Priority bool
 }
+
+func (n *Name) hasAlso() bool { return n.Budgets[1] != api.Budget{} }
 
 // Lines has the lines of a client. D is the cluster's decision. It is safe for concurrent use.
 type Lines[D any] struct {
@@ -115,6 +119,15 @@ func (ls *Lines[D]) Paused(budget api.Budget) {
 func (ls *Lines[D]) Freed(name Name) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
+	ls.wake(name)
+	for _, budget := range name.Budgets {
+		if name.hasAlso() && budget != (api.Budget{}) {
+			ls.wake(Name{Budgets: [wire.MaxBudgets]api.Budget{budget}})
+		}
+	}
+}
+
+func (ls *Lines[D]) wake(name Name) {
 	for _, name.Priority = range [...]bool{true, false} {
 		if l := ls.lines[name]; l != nil {
 			l.hasNews = true
@@ -178,6 +191,9 @@ type line[D any] struct {
 	denial  *D // the latest for a call that polls
 	pollAt  time.Time
 	hasNews bool // something has come back since the last ask
+
+	stuckSince   time.Time // when a permit was first denied since the last grant; zero if none was
+	backoffUntil time.Time // a call for a permit polls earlier only just before its time is up
 }
 
 func (l *line[D]) enqueue(c *Call[D], push func(any) *list.Element) {
@@ -252,6 +268,9 @@ func (l *line[D]) askAt(c *Call[D]) (at time.Time, ok bool) {
 	if !l.hasNews {
 		at = l.pollAt
 	}
+	if !l.hasNews && c.wish.IsPermit {
+		at = later(at, earlier(l.backoffUntil, c.end.Add(-pollEvery)))
+	}
 	if n := len(l.holders); n > 0 && l.vacancies == 0 {
 		at = later(at, l.holders[n-1].turn.at.Add(-lookahead))
 	}
@@ -324,6 +343,13 @@ func (l *line[D]) judgeQueue() {
 
 func later(a, b time.Time) time.Time {
 	if a.After(b) {
+		return a
+	}
+	return b
+}
+
+func earlier(a, b time.Time) time.Time {
+	if a.Before(b) {
 		return a
 	}
 	return b
