@@ -2,6 +2,7 @@ package accounting
 
 import (
 	"slices"
+	"sort"
 
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/ledger"
@@ -309,7 +310,8 @@ func shorten(b *bucket.Bucket, q *ledger.Queue) {
 	if n := len(q.Turns()); n > 0 {
 		end = q.Turns()[n-1].At
 	}
-	for i := 0; q.HasFree() && i < len(q.Turns()); i++ { // the end may now be in their window
+	// The end may now be in the window of other free turns.
+	for i := lastWindowStart(b, q.Turns()); q.HasFree() && i < len(q.Turns()); i++ {
 		if q.Turns()[i].IsFree {
 			release(b, q, i, false)
 		}
@@ -318,4 +320,21 @@ func shorten(b *bucket.Bucket, q *ledger.Queue) {
 		s.Limits[i].EndQueueAt(&b.Levels[i], end)
 	}
 	b.Clamp()
+}
+
+// lastWindowStart returns the index of the first turn whose tokens a window may get back. [release] changes nothing for
+// earlier turns unless it checks token buckets.
+func lastWindowStart(b *bucket.Bucket, turns []ledger.Turn) int {
+	first := len(turns)
+	for i := range b.Set.KeyLimits {
+		l := &b.Set.Limits[i]
+		switch {
+		case !b.Set.FollowsTurns(i) || !l.Algorithm.Traits().Window:
+		case !l.SparesLastWindow():
+			return 0
+		default:
+			first = sort.Search(first, func(k int) bool { return spareTokens(b, i, turns[k+1:], 1, turns[k].At) > 0 })
+		}
+	}
+	return first
 }

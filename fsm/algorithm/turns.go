@@ -124,6 +124,10 @@ func (l *Limit) SpareTokens(v Level, at Moment, tokens int64, turn uint64, later
 	return tokens
 }
 
+// SparesLastWindow reports whether [Limit.SpareTokens] returns all tokens of the turns in a queue's last window, and
+// none of earlier turns that haven't come yet.
+func (l *Limit) SparesLastWindow() bool { return l.resets() || l.isLong }
+
 // roomUntil returns how many tokens a token bucket can get without being full before wait has passed.
 func (l *Limit) roomUntil(v Level, wait uint64) int64 {
 	if wait == 0 {

@@ -1,0 +1,7 @@
+package accounting
+
+var (
+	Shorten         = shorten
+	Release         = release
+	LastWindowStart = lastWindowStart
+)
