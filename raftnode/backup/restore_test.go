@@ -1,7 +1,10 @@
 package backup
 
 import (
+	"bytes"
+	"cmp"
 	"crypto/rand"
+	"fmt"
 	"io"
 	"os"
 	"testing"
@@ -11,6 +14,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/snapshot"
 )
 
 func TestAStepIsRepeatedUntilItIsAppliedOrRefused(t *testing.T) {
@@ -38,12 +42,24 @@ func TestAChunkWithAnUnknownOutcomeHasChangedNothing(t *testing.T) {
 func TestAnUploadNeverFillsTheDisk(t *testing.T) {
 	checks := 0
 	s := &Service{TempDir: t.TempDir(), DiskLow: func() bool { checks++; return checks > 2 }}
-	if _, err := s.storeUpload(rand.Reader); api.AsProblem(err).Code != api.DiskFull {
+	var file bytes.Buffer
+	w := snapshot.NewBackupWriter(&file, 0)
+	testutil.Must(t, cmp.Or(w.Add(0, bytes.NewReader(make([]byte, 4<<20))), w.Close()))
+	if _, err := s.storeUpload(&file); api.AsProblem(err).Code != api.DiskFull {
 		t.Errorf("got %v, want disk-full", err)
 	}
 	if left, err := os.ReadDir(s.TempDir); err != nil || len(left) > 0 {
 		t.Errorf("got the files %v and error %v, want neither", left, err)
 	}
+}
+
+func TestAWrongUploadIsRefusedAtItsStart(t *testing.T) {
+	s := &Service{TempDir: t.TempDir(), DiskLow: func() bool { return false }}
+	const size = 16 << 20
+	upload := &io.LimitedReader{R: rand.Reader, N: size}
+	_, err := s.storeUpload(upload)
+	testutil.Contains(t, "the error", fmt.Sprint(err), "this is not an rlstore snapshot")
+	testutil.Between(t, "bytes read", size-upload.N, 1, 1<<20)
 }
 
 func TestABrokenUploadIsAnInvalidRequest(t *testing.T) {
