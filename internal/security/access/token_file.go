@@ -5,9 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"regexp"
 	"strings"
+
+	"github.com/rlstore/rlstore/internal/util/bounded"
 )
 
 // minFileToken is the minimum length of a token that an operator chooses, so that nobody can guess it.
@@ -21,7 +22,7 @@ type Decoder func(file []byte) ([]byte, error)
 
 // readFile reads a file of tokens. Its error doesn't repeat a path that seems to be the token itself.
 func readFile(path string, decode Decoder) (string, error) {
-	file, err := os.ReadFile(path)
+	file, err := bounded.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrPermission) && likeToken.MatchString(path) {
 		return "", errors.New("there is no such file, and its name looks like a token, so it isn't shown; " +
 			"write the token to a file, and pass that file's path")

@@ -18,6 +18,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/rlstore/rlstore/internal/util/bounded"
 )
 
 const (
@@ -82,7 +84,7 @@ func CreateNode(dir, name, cluster string, hosts []string) error {
 	if err := create(dir, "tls", t, &ca); err != nil {
 		return err
 	}
-	trusted, err := os.ReadFile(caPath + ".crt") // the whole file: it lists two CAs during a rotation
+	trusted, err := bounded.ReadFile(caPath + ".crt") // the whole file: it lists two CAs during a rotation
 	if err != nil {
 		return err
 	}

@@ -8,13 +8,13 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/rlstore/rlstore/internal/text/textfile"
+	"github.com/rlstore/rlstore/internal/util/bounded"
 )
 
 // The files in a node's directory.
@@ -76,7 +76,7 @@ func (f Files) read() (c content, err error) {
 
 func (c content) add(paths ...string) (err error) {
 	for _, path := range paths {
-		if c[path], err = os.ReadFile(path); err != nil {
+		if c[path], err = bounded.ReadFile(path); err != nil {
 			return err
 		}
 		c[path] = textfile.Convert(c[path]) // not Decode, because comments in PEM files may have any encoding
@@ -191,7 +191,7 @@ func warnFrom(c *x509.Certificate) time.Time {
 
 // LoadPool reads a PEM file with the CAs to trust.
 func LoadPool(path string) (*x509.CertPool, error) {
-	data, err := os.ReadFile(path)
+	data, err := bounded.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/internal/util/backoff"
+	"github.com/rlstore/rlstore/internal/util/bounded"
 )
 
 // pollInterval is how often files are checked. Unlike inotify, polling works on all file systems.
@@ -79,7 +80,7 @@ func (f *Files) Check(options Options) ([]Warning, error) {
 func (f *Files) read() (docs []Document, err error) {
 	var errs []error
 	err = f.walk("", func(name string, _ fs.FileInfo) error {
-		text, err := os.ReadFile(filepath.Join(f.Dir, name))
+		text, err := bounded.ReadFile(filepath.Join(f.Dir, name))
 		if err != nil {
 			return err
 		}

@@ -5,7 +5,6 @@ import (
 	_ "embed"
 	"fmt"
 	"net/http"
-	"os"
 	"regexp"
 	"slices"
 	"sync"
@@ -13,6 +12,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/rlstore/rlstore/internal/util/bounded"
 )
 
 //go:embed mappings.yaml
@@ -38,7 +39,7 @@ func NewPrometheus(file string, tags map[string]string, milliseconds bool) (p *P
 	p = &Prometheus{tags: tags, scale: 1}
 	text := defaultMappings
 	if file != "" {
-		if text, err = os.ReadFile(file); err != nil {
+		if text, err = bounded.ReadFile(file); err != nil {
 			return nil, err
 		}
 	}

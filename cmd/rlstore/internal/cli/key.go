@@ -78,9 +78,16 @@ func (a *App) hashOf(secret string) (string, error) {
 	return keyhash.Of(secret), nil
 }
 
+// maxSecret bounds a key on standard input, in bytes.
+const maxSecret = 1 << 20
+
 func (a *App) readSecret() (string, error) {
 	if !IsTerminal(a.Stdin) {
-		return bufio.NewReader(textfile.NewReader(a.Stdin)).ReadString('\n')
+		line, err := bufio.NewReaderSize(textfile.NewReader(a.Stdin), maxSecret).ReadSlice('\n')
+		if err == bufio.ErrBufferFull {
+			return "", Usagef("the first line is longer than the maximum of %d MiB", maxSecret>>20)
+		}
+		return string(line), err
 	}
 	fd := Descriptor(a.Stdin)
 	state, err := term.MakeRaw(fd) // so that Ctrl-C only ends the line, and the echo comes back

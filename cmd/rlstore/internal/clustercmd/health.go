@@ -7,12 +7,12 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/util/bounded"
 	"github.com/rlstore/rlstore/internal/util/clientip"
 	"github.com/rlstore/rlstore/internal/util/connerr"
 )
@@ -45,7 +45,7 @@ This also works if the node only serves HTTPS. On the same machine, you don't ne
 // useOwnAddress replaces --endpoints with the address that this container's process has noted, if there is one. In an
 // edge, RLSTORE_ENDPOINTS names the cluster.
 func useOwnAddress(a *cli.App) bool {
-	text, _ := os.ReadFile(a.Getenv(cli.AddressFileVariable))
+	text, _ := bounded.ReadFile(a.Getenv(cli.AddressFileVariable))
 	host, port, err := net.SplitHostPort(string(text))
 	if err != nil {
 		return false

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,6 +16,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/policy/policydoc"
+	"github.com/rlstore/rlstore/internal/util/bounded"
 	"github.com/rlstore/rlstore/internal/util/safetext"
 )
 
@@ -139,7 +139,6 @@ func Distinct(paths []string) (distinct []string) {
 
 // Read reads a file, or standard input for "-". It never reads more than the parser accepts.
 func Read(a *cli.App, path string) ([]byte, error) {
-	errTooLarge := fmt.Errorf("it is larger than the maximum of %d MiB; split it", policydoc.MaxFileBytes>>20)
 	in := a.Stdin
 	if path != "-" {
 		f, err := os.Open(path)
@@ -147,14 +146,11 @@ func Read(a *cli.App, path string) ([]byte, error) {
 			return nil, err
 		}
 		defer f.Close()
-		if info, err := f.Stat(); err == nil && info.Size() > policydoc.MaxFileBytes {
-			return nil, errTooLarge
-		}
 		in = f
 	}
-	text, err := io.ReadAll(io.LimitReader(in, policydoc.MaxFileBytes+1)) // a pipe has no size
-	if len(text) > policydoc.MaxFileBytes {
-		return nil, errTooLarge
+	text, err := bounded.ReadAll(in, policydoc.MaxFileBytes)
+	if errors.As(err, new(bounded.TooLargeError)) {
+		return nil, fmt.Errorf("%v; split it", err)
 	}
 	return text, err
 }
