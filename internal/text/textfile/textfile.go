@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"unicode/utf8"
 
 	"golang.org/x/text/encoding/unicode"
@@ -47,4 +48,20 @@ func Decode(file []byte) ([]byte, error) {
 		return nil, &Error{Line: 1 + bytes.Count(text[:i], []byte("\n"))}
 	}
 	return text, nil
+}
+
+// MaxLine is the length of the longest row in a table, in bytes. Splitting a row takes 100 times as much memory.
+const MaxLine = 64 << 10
+
+// CheckLines returns an error if a line is longer than [MaxLine].
+func CheckLines(text string) error {
+	number := 0
+	for line := range strings.Lines(text) {
+		number++
+		if len(line) > MaxLine {
+			return fmt.Errorf("line %d is longer than the maximum of %d KiB; write one entry on each line",
+				number, MaxLine>>10)
+		}
+	}
+	return nil
 }

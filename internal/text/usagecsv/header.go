@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+
+	"github.com/rlstore/rlstore/internal/text/textfile"
 )
 
 // header is the row that names the columns.
@@ -30,6 +32,9 @@ func findHeader(text string) (h *header, body string, err error) {
 	for n := 1; n <= maxHeaderLine && text != ""; n++ {
 		var line string
 		line, text, _ = strings.Cut(text, "\n")
+		if len(line) > textfile.MaxLine {
+			break
+		}
 		if declared, ok := strings.CutPrefix(line, "sep="); ok { // Excel's way to name the separator
 			separators = fmt.Sprintf("%.1s", declared) + separators
 		}
@@ -48,9 +53,10 @@ func findHeader(text string) (h *header, body string, err error) {
 	return nil, "", errors.New("found no header with the columns key and used; begin the file with the line key,used")
 }
 
+var letters = strings.NewReplacer("_", "", "-", "")
+
 // columnName turns a cell such as " Limit Name" into "limit_name". It returns "" for unknown columns.
 func columnName(cell string) string {
-	letters := strings.NewReplacer("_", "", "-", "")
 	cell = letters.Replace(strings.Join(strings.Fields(cell), ""))
 	for _, name := range knownColumns {
 		if strings.EqualFold(cell, letters.Replace(name)) {

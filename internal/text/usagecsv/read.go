@@ -1,6 +1,7 @@
 package usagecsv
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"encoding/csv"
@@ -15,6 +16,7 @@ import (
 	"github.com/rlstore/rlstore/internal/text/human"
 	"github.com/rlstore/rlstore/internal/text/human/humantime"
 	"github.com/rlstore/rlstore/internal/text/textfile"
+	"github.com/rlstore/rlstore/internal/util/bounded"
 )
 
 // File is the content of a file to import. Import it only if it has no Errors.
@@ -40,23 +42,62 @@ func remarkf(line int, format string, args ...any) Remark {
 	return Remark{line, fmt.Sprintf(format, args...)}
 }
 
+// Limits of a file. A million rows of 'rlstore usage list' take about 120 MiB.
+const (
+	maxFileBytes = 256 << 20
+	maxErrors    = 10_000
+)
+
+// ReadFrom is like [Read], but refuses a file that is too large, or whose start has no header, without reading it all.
+func ReadFrom(r io.Reader, now time.Time) (*File, error) {
+	if err := bounded.CheckSize(r, maxFileBytes); err != nil {
+		return nil, err
+	}
+	const startBytes = 1 << 20
+	in := bufio.NewReaderSize(r, startBytes)
+	start, err := in.Peek(startBytes)
+	if err == io.EOF || isWorkbook(start) {
+		return Read(start, now)
+	}
+	if err == nil {
+		_, _, err = findHeader(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(textfile.Convert(start))))
+	}
+	if err != nil {
+		return nil, err
+	}
+	data, err := bounded.ReadAll(in, maxFileBytes)
+	if err != nil {
+		return nil, err
+	}
+	return Read(data, now)
+}
+
+func isWorkbook(data []byte) bool {
+	return bytes.HasPrefix(data, []byte("PK\x03\x04")) || bytes.HasPrefix(data, []byte("\xd0\xcf\x11\xe0"))
+}
+
 // Read reads CSV as [Writer] or a spreadsheet saves it. It fails if data is not a table of usage at all. A row is an
 // error if its window has ended by now, because an import would charge it to the current window.
 func Read(data []byte, now time.Time) (*File, error) {
-	if bytes.HasPrefix(data, []byte("PK\x03\x04")) || bytes.HasPrefix(data, []byte("\xd0\xcf\x11\xe0")) {
+	if isWorkbook(data) {
 		return nil, errors.New(`this is a workbook or an archive; save the table as "CSV UTF-8"`)
 	}
 	text, err := textfile.Decode(data) // keys have no control characters, so changing the line endings changes no key
 	if err != nil {
 		return nil, err
 	}
-	h, body, err := findHeader(string(text))
-	if err != nil {
+	whole := string(text)
+	h, body, err := findHeader(whole)
+	if err = cmp.Or(err, textfile.CheckLines(whole)); err != nil {
 		return nil, err
 	}
 	f := new(File)
 	r := newCSVReader(body, h.separator)
 	for {
+		if len(f.Errors) >= maxErrors {
+			return nil, fmt.Errorf("at least %d rows have errors, beginning with line %d: %s",
+				maxErrors, f.Errors[0].Line, f.Errors[0].Text)
+		}
 		cells, err := r.Read()
 		if err == io.EOF {
 			break

@@ -85,18 +85,18 @@ func (im *importer) read() error {
 	return nil
 }
 
-func (im *importer) readFile(file string) (err error) {
-	var data []byte
-	if file == "-" {
-		file = "stdin"
-		data, err = io.ReadAll(im.app.Stdin)
-	} else {
-		data, err = os.ReadFile(file)
+func (im *importer) readFile(file string) error {
+	in := im.app.Stdin
+	if file != "-" {
+		opened, err := os.Open(file)
+		if err != nil {
+			return err
+		}
+		defer opened.Close()
+		in = opened
 	}
-	if err != nil {
-		return err
-	}
-	f, err := usagecsv.Read(data, time.Now())
+	file = policyfiles.Name(file)
+	f, err := usagecsv.ReadFrom(in, time.Now())
 	if err != nil {
 		return cli.WithSubject(file, err)
 	}
