@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"iter"
 	"maps"
 	"regexp"
 	"slices"
@@ -14,7 +15,7 @@ import (
 )
 
 // elementsOf returns the entries of a list that is one JSON value, or nil if the text is something else.
-func elementsOf(text string) ([]listRow, error) {
+func elementsOf(text string) (iter.Seq[listRow], error) {
 	value := strings.TrimSpace(text)
 	isValid := json.Valid([]byte(value))
 	switch {
@@ -23,38 +24,46 @@ func elementsOf(text string) ([]listRow, error) {
 	case !isValid || value[0] != '[' && value[0] != '{':
 		return nil, nil
 	case value[0] == '[':
-		return rowsOfArray(text, value), nil
+		return rowsOfArrays(text, value), nil
 	}
 	arrays := map[string]string{}
 	err := findArrays(arrays, nil, value)
 	if whole := (listRow{line: 1, text: value}); isEntry(whole) || len(arrays) == 0 && err == nil {
-		return []listRow{whole}, nil
+		return slices.Values([]listRow{whole}), nil
 	} else if err != nil {
 		return nil, err
 	}
 	return joinArrays(text, arrays)
 }
 
-// rowsOfArray returns the elements of an array that is a part of text.
-func rowsOfArray(text, array string) []listRow {
-	var elements []json.RawMessage
-	_ = json.Unmarshal([]byte(array), &elements)
-	rows, line := []listRow{}, 1+strings.Count(text[:strings.Index(text, array)], "\n")
-	for _, element := range elements {
-		before, after, _ := strings.Cut(array, string(element))
-		row := listRow{line: line + strings.Count(before, "\n"), text: string(element)}
-		rows = append(rows, row)
-		line, array = row.line+strings.Count(row.text, "\n"), after
+// rowsOfArrays iterates over the elements of arrays that are parts of text.
+func rowsOfArrays(text string, arrays ...string) iter.Seq[listRow] {
+	return func(yield func(listRow) bool) {
+		offset := 0
+		for _, array := range arrays {
+			line := 1 + strings.Count(text[:strings.Index(text, array)], "\n")
+			dec := json.NewDecoder(strings.NewReader(array))
+			_, _ = dec.Token() // the text is valid, so this is [ or null
+			for element := (json.RawMessage{}); dec.More() && dec.Decode(&element) == nil; {
+				before, after, _ := strings.Cut(array, string(element))
+				row := listRow{line: line + strings.Count(before, "\n"), text: string(element), offset: offset}
+				if !yield(row) {
+					return
+				}
+				line, array = row.line+strings.Count(row.text, "\n"), after
+				offset += len(element)
+			}
+		}
 	}
-	return rows
 }
 
 // maxListDepth bounds the objects around an array, because each is parsed again.
 const maxListDepth = 8
 
 var (
-	ipVersion = regexp.MustCompile(`(?i)(ip)?v[46]|ip[46]|[46]"$|[_"-]`)
-	verdict   = regexp.MustCompile(`(?i)allow|deny|block|ban|white|black`)
+	ipVersion     = regexp.MustCompile(`(?i)(ip)?v[46]|ip[46]|[46]"$|[_"-]`)
+	quotedAddress = regexp.MustCompile(`"` + strings.Replace(likeAddress.String(), "^", "", 1))
+	verdict       = regexp.MustCompile(`(?i)allow|deny|block|ban|white|black`)
 )
 
 // findArrays collects the arrays with addresses, by their quoted paths. One such as "deny" counts even if it is empty, or
@@ -63,7 +72,7 @@ func findArrays(found map[string]string, path []string, value string) error {
 	var object map[string]json.RawMessage
 	if value[0] == '[' || value == "null" {
 		name := fmt.Sprintf("%q", strings.Join(path, "."))
-		if verdict.MatchString(name) || slices.ContainsFunc(strings.Split(value, `"`), likeAddress.MatchString) {
+		if verdict.MatchString(name) || quotedAddress.MatchString(value) {
 			found[name] = value
 		}
 	} else if len(path) < maxListDepth && json.Unmarshal([]byte(value), &object) == nil {
@@ -82,20 +91,32 @@ func findArrays(found map[string]string, path []string, value string) error {
 }
 
 // joinArrays rejects arrays whose names differ by more than the IP version, because they may mean different things.
-func joinArrays(text string, arrays map[string]string) (rows []listRow, _ error) {
+func joinArrays(text string, arrays map[string]string) (iter.Seq[listRow], error) {
+	var values []string
 	names := slices.Sorted(maps.Keys(arrays))
 	for _, name := range names {
 		if !strings.EqualFold(ipVersion.ReplaceAllString(name, ""), ipVersion.ReplaceAllString(names[0], "")) {
 			return nil, api.NewProblem(api.InvalidRequest,
 				"the file has several lists: %.400s; pass only the one that you mean, for example with jq", describe.And(names))
 		}
-		rows = append(rows, rowsOfArray(text, arrays[name])...)
+		values = append(values, arrays[name])
 	}
-	if !slices.ContainsFunc(rows, isEntry) {
+	rows := rowsOfArrays(text, values...)
+	if !startsWithEntry(rows) {
 		return nil, api.NewProblem(api.InvalidRequest, "no element of %.80s is an address, or has a field such as cidr "+
 			"or ip; extract the addresses, for example with jq", names[0])
 	}
 	return rows, nil
+}
+
+// startsWithEntry reports whether one of the first rows is an entry.
+func startsWithEntry(rows iter.Seq[listRow]) bool {
+	for row := range rows {
+		if isEntry(row) || row.offset > maxPreamble {
+			return row.offset <= maxPreamble
+		}
+	}
+	return false
 }
 
 func isEntry(row listRow) bool {

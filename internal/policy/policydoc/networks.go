@@ -3,6 +3,7 @@ package policydoc
 import (
 	"cmp"
 	"encoding/csv"
+	"fmt"
 	"maps"
 	"regexp"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/text/textfile"
 	"github.com/rlstore/rlstore/internal/text/yamltext"
 )
 
@@ -30,11 +32,18 @@ func ParseNetworks(file []byte) (networks []string, warnings, errs []api.FieldEr
 	if err != nil {
 		return nil, nil, []api.FieldError{{Message: api.AsProblem(err).Detail}}
 	} else if rows == nil {
+		if err := textfile.CheckLines(text); err != nil {
+			return nil, nil, []api.FieldError{{Message: err.Error()}}
+		}
 		rows, read = rowsOf(text), t.read
 		t.header = headerOf(rows)
 	}
 	seen := map[string]bool{}
-	for _, row := range rows {
+	for row := range rows {
+		if networks == nil && row.offset > maxPreamble {
+			message := fmt.Sprintf("the first %d KiB have no network; write one on each line", maxPreamble>>10)
+			return nil, nil, append(errs, api.FieldError{Line: row.line, Message: message})
+		}
 		entry, err := read(row)
 		if err == nil && entry.address == "" {
 			continue
@@ -60,6 +69,9 @@ func ParseNetworks(file []byte) (networks []string, warnings, errs []api.FieldEr
 	}
 	return nil, t.warnings, errs
 }
+
+// maxPreamble is the most bytes of comments and titles above the first entry, so that a wrong file fails quickly.
+const maxPreamble = 128 << 10
 
 // listTable reads the rows of a list in order.
 type listTable struct {

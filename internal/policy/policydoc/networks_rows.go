@@ -2,9 +2,12 @@ package policydoc
 
 import (
 	"encoding/csv"
+	"iter"
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/rlstore/rlstore/internal/text/textfile"
 )
 
 // listRow is a line of a block list, several lines if a cell has them, or an element of a JSON array.
@@ -12,17 +15,26 @@ type listRow struct {
 	line   int
 	text   string
 	indent string // the tabs before text, which may be empty cells
+	offset int    // in bytes, from the start of the list
 }
 
-func rowsOf(text string) (rows []listRow) {
-	for line := 1; text != ""; {
-		row := firstRow(text)
-		indent := row[:len(row)-len(strings.TrimLeft(row, "\t"))]
-		rows = append(rows, listRow{line, strings.TrimSpace(row), indent})
-		line += strings.Count(row, "\n") + 1
-		text = strings.TrimPrefix(text[len(row):], "\n")
+// rowsOf iterates over the rows of a text that has passed [textfile.CheckLines].
+func rowsOf(whole string) iter.Seq[listRow] {
+	return func(yield func(listRow) bool) {
+		for line, text := 1, whole; text != ""; {
+			end := len(text)
+			if end > textfile.MaxLine { // so that an unclosed quote doesn't scan the whole rest
+				end = strings.LastIndex(text[:textfile.MaxLine], "\n")
+			}
+			row := firstRow(text[:end])
+			indent := row[:len(row)-len(strings.TrimLeft(row, "\t"))]
+			if !yield(listRow{line, strings.TrimSpace(row), indent, len(whole) - len(text)}) {
+				return
+			}
+			line += strings.Count(row, "\n") + 1
+			text = strings.TrimPrefix(text[len(row):], "\n")
+		}
 	}
-	return rows
 }
 
 // firstRow returns the first line. If that leaves a cell open, and valid CSV follows, it returns the whole record.
@@ -48,9 +60,12 @@ func firstRow(text string) string {
 var addressWord = regexp.MustCompile(`(?i)(^|[^a-z])(ip|addr|cidr|net)`)
 
 // headerOf returns the row above the first address that looks most like a header. Its line is 0 if there is none.
-func headerOf(rows []listRow) (header listRow) {
+func headerOf(rows iter.Seq[listRow]) (header listRow) {
 	best := 0
-	for _, row := range rows {
+	for row := range rows {
+		if row.offset > maxPreamble {
+			break
+		}
 		if isComment(row.text) {
 			continue
 		}

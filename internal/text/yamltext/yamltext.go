@@ -5,6 +5,7 @@ package yamltext
 
 import (
 	"errors"
+	"fmt"
 
 	"go.yaml.in/yaml/v3"
 
@@ -19,6 +20,8 @@ const (
 	MaxErrors = 1000
 	// maxExplained is the number of errors after which Each stops looking for their causes, which is slow.
 	maxExplained = 100
+	// maxEmpty bounds the empty documents, which take time to parse but never count toward MaxErrors.
+	maxEmpty = 10_000
 )
 
 // Check returns the errors in one document.
@@ -45,7 +48,15 @@ func EachWithList(file []byte, check Check, list *LongList) (errs []api.FieldErr
 		errs = append(errs, result.errs...)
 		return !result.broken && len(errs) < MaxErrors
 	}
+	empty := 0
 	for doc := range parseAll(text) {
+		if len(doc.roots) == 0 {
+			empty++
+		}
+		if empty > maxEmpty {
+			message := fmt.Sprintf("the file has more than %d empty documents; remove their lines of ---", maxEmpty)
+			return append(errs, api.FieldError{Line: doc.line, Message: message})
+		}
 		var pieces []document
 		if doc.tooLong != nil && list != nil {
 			doc, pieces = list.split(doc)

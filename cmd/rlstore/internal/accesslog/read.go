@@ -19,6 +19,9 @@ const (
 	reasonUnended = "the file ends before the container's line does"
 )
 
+// maxUnknownLines is how many lines may precede the first one in a known format, so that a wrong file fails quickly.
+const maxUnknownLines = 100_000
+
 // NoRequestsError says why a whole file has no requests. It may be an error log, so other files are worth reading.
 type NoRequestsError struct{ error }
 
@@ -55,6 +58,7 @@ type file struct {
 	formats []format // those without a header
 	format  format   // nil until a line shows it
 	settled bool     // a header or a request has fixed the format; messages may be in any other
+	unknown int      // how many lines came before format was set
 	advice  string   // for a log that can't be read
 
 	visit func(name, value []byte)
@@ -98,7 +102,7 @@ func (f *file) readAll(r io.Reader) (err error) {
 	start, _ := f.text.Peek(maxLine) // a later read gets the error again
 	f.start = fingerprintOf(start)
 	f.copied, f.log.files = f.log.copiedLines(f.start), append(f.log.files, f.start)
-	for err == nil {
+	for err == nil && f.unknown < maxUnknownLines {
 		f.at.Line++
 		var line []byte
 		switch line, err = readLine(f.text); {
@@ -186,6 +190,9 @@ func (f *file) prepare(raw []byte) (line []byte, ok bool) {
 	if !bytes.HasPrefix(line, []byte("sep=")) { // Excel's hint
 		f.log.skip("the line is in no known format", f.at)
 		f.advise(raw)
+		if f.format == nil {
+			f.unknown++
+		}
 	}
 	return nil, false
 }
