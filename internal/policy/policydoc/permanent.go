@@ -106,23 +106,19 @@ func findField(n *yaml.Node, name string) *yaml.Node {
 	return nil
 }
 
-// EditSize is how many changes [SplitEdit] usually puts into one edit. It is far below [api.MaxOverrideEdit], so that
+// EditSize is the most changes that [SplitEdit] puts into one edit. It is far below [api.MaxOverrideEdit], so that
 // even an overloaded node answers before the client tries again. Otherwise, the edit's outcome would be unknown.
 const EditSize = 1000
-
-// fewEdits is the number of edits above which they grow instead. Each takes one of the 20 places in a policy's history.
-const fewEdits = 3
 
 // SplitEdit splits changes of overrides into edits that fit into a request. Deletions come first, because they make
 // room.
 func SplitEdit(put []api.Override, remove []api.OverrideID) (edits []api.OverrideEdit) {
 	const maxBytes = api.MaxBody - 16<<10 // the rest is for the reason and the field names
 	var changes, size int                 // of the last edit
-	maxChanges := min(max(EditSize, (len(put)+len(remove)+fewEdits-1)/fewEdits), api.MaxOverrideEdit)
 	editFor := func(change any) *api.OverrideEdit {
 		text, _ := json.Marshal(change) // only strings and numbers
 		changes, size = changes+1, size+len(text)+len(",")
-		if len(edits) == 0 || changes > maxChanges || size > maxBytes {
+		if len(edits) == 0 || changes > EditSize || size > maxBytes {
 			edits, changes, size = append(edits, api.OverrideEdit{}), 1, len(text)
 		}
 		return &edits[len(edits)-1]

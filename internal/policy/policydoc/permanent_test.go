@@ -39,8 +39,8 @@ func TestOnlyFilesCanListOverrides(t *testing.T) {
 	testutil.Contains(t, "errors", formatErrors(errs), "3 overrides: only files for 'rlstore policy apply'")
 }
 
-func TestALongListLeavesMostOfTheHistory(t *testing.T) {
-	testutil.Equal(t, "edits", len(SplitEdit(make([]api.Override, 21_000), nil)), 3)
+func TestTheEditsOfALongListDoNotGrow(t *testing.T) {
+	testutil.Equal(t, "edits", len(SplitEdit(make([]api.Override, 21_000), nil)), 21)
 }
 
 func TestSplitEditsFitIntoRequests(t *testing.T) {
