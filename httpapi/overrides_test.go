@@ -60,3 +60,26 @@ func TestEditOverrides(t *testing.T) {
 	wantResponse(t, node.do("DELETE", overridesPath+"?network=10.0.0.0/8", ""), 204)
 	wantFields(t, node.get(overridesPath), 200, `{"total":1,"overrides":[{"key":"k","action":"deny"}]}`)
 }
+
+func TestAListOfOverridesCanBeFiltered(t *testing.T) {
+	node := newTestNode(t)
+	const puts = `{"put":[{"key":"{Acme}:a","action":"allow"},{"key":"{acme}:b","action":"deny"},
+		{"key":"other","action":"deny"},{"key":"{acme}*","action":"ban"}]}`
+	wantFields(t, node.do("PATCH", overridesPath+"?force=true", puts, jsonType), 200, `{"created":4}`)
+	for query, want := range map[string]string{
+		"action=deny":               "other {acme}:b",
+		"action=ban":                "{acme}*",
+		"contains=ACME":             "{Acme}:a {acme}:b {acme}*",
+		"contains=acme&action=deny": "{acme}:b",
+	} {
+		list := decodeInto[api.OverrideList](t, node.get(overridesPath+"?"+query))
+		var keys []string
+		for _, o := range append(list.Overrides, list.Bans...) {
+			keys = append(keys, o.Key)
+		}
+		if got := strings.Join(keys, " "); got != want || list.Total != 3 {
+			t.Errorf("%s: got %q of %d, want %q of 3", query, got, list.Total, want)
+		}
+	}
+	wantProblem(t, node.get(overridesPath+"?action=block"), api.InvalidRequest, "action must be")
+}

@@ -31,6 +31,10 @@ type overrideTable struct {
 	expiring sortedMap[override] // those that expire, by expiryKey
 	planKeys map[string]int      // how many overrides have each plan; never 0
 
+	// Listings use these, so that they don't read all plans to find a few.
+	byAction sortedMap[override] // the allows and denies, by actionKey
+	ranges   sortedMap[keyRange] // of all keys and patterns, by their last sort key
+
 	// Takes use these.
 	keys          overrideMap
 	patterns      overrideMap    // by prefix
@@ -93,16 +97,26 @@ func (t *overrideTable) get(id api.OverrideID) *override { return t.all.get(sort
 // with returns a copy of t with these overrides, which replace any with the same ids. Their own ids must differ.
 func (t *overrideTable) with(list ...*override) *overrideTable {
 	next := t.clone()
-	var keys, patterns, networks, expiring []*override
+	var keys, patterns, networks, expiring, actions []*override
+	var added []string
 	for _, o := range list {
 		old := t.all.get(o.sortKey)
 		next.countPlans(old, -1)
 		next.countPlans(o, 1)
+		if old.isAllowOrDeny() {
+			next.byAction = next.byAction.without(old.actionKey())
+		}
 		if old.nextExpiry() != 0 {
 			next.expiring = next.expiring.without(old.expiryKey())
 		}
 		if o.nextExpiry() != 0 {
 			expiring = append(expiring, o)
+		}
+		if old == nil && o.kind() != keyNetwork {
+			added = append(added, o.sortKey)
+		}
+		if o.isAllowOrDeny() {
+			actions = append(actions, o)
 		}
 		switch o.kind() {
 		case exactKey:
@@ -118,6 +132,8 @@ func (t *overrideTable) with(list ...*override) *overrideTable {
 	sortKey := func(o *override) string { return o.sortKey }
 	next.all = sortedWith(next.all, sortKey, list...)
 	next.expiring = sortedWith(next.expiring, (*override).expiryKey, expiring...)
+	next.addToRanges(added)
+	next.byAction = sortedWith(next.byAction, (*override).actionKey, actions...)
 	next.keys, next.patterns = next.keys.with(sortKey, keys...), next.patterns.with((*override).prefix, patterns...)
 	next.networks = next.networks.with(networks...)
 	return next
@@ -129,6 +145,10 @@ func (t *overrideTable) without(list ...*override) *overrideTable {
 	for _, o := range list {
 		next.all = next.all.without(o.sortKey)
 		next.countPlans(o, -1)
+		next.dropRangeIfEmpty(o.sortKey)
+		if o.isAllowOrDeny() {
+			next.byAction = next.byAction.without(o.actionKey())
+		}
 		if o.nextExpiry() != 0 {
 			next.expiring = next.expiring.without(o.expiryKey())
 		}

@@ -28,16 +28,33 @@ func OverrideCursor(id api.OverrideID) string {
 // OverrideList returns a page of up to limit overrides and bans. The bans come last, so that a program that knows nothing of
 // them gets full pages. after is "" for the first page, or else an [OverrideCursor] or any key.
 func (p *Policy) OverrideList(after string, limit int, now uint64) api.OverrideList {
+	return p.FindOverrides(OverrideFilter{}, after, limit, now)
+}
+
+// OverrideFilter selects the overrides and bans that match all of its non-empty fields.
+type OverrideFilter struct {
+	Action   string
+	Contains string // a part of the key, in any case
+}
+
+// FindOverrides is like [Policy.OverrideList], but lists only what f selects. The totals count everything.
+func (p *Policy) FindOverrides(f OverrideFilter, after string, limit int, now uint64) api.OverrideList {
 	list := api.OverrideList{
 		Policy: p.Doc.Name, Revision: p.Doc.Revision, Overrides: []api.Override{},
 		Total: p.overrides.count(), TotalBans: p.bans.count(),
 	}
+	f.Contains = strings.ToLower(f.Contains)
 	afterBan, isAmongBans := strings.CutPrefix(after, banCursor)
 	var page []api.Override
 	if !isAmongBans {
-		page, afterBan = p.overrides.page(after, limit+1, now), ""
+		afterBan = ""
 	}
-	page = append(page, p.bans.page(afterBan, limit+1-len(page), now)...)
+	if !isAmongBans && f.Action != api.ActionBan {
+		page = p.overrides.page(f, after, limit+1, now)
+	}
+	if f.Action == "" || f.Action == api.ActionBan {
+		page = append(page, p.bans.page(f, afterBan, limit+1-len(page), now)...)
+	}
 	if len(page) > limit {
 		page, list.After = page[:limit], OverrideCursor(page[limit-1].ID())
 	}
@@ -52,22 +69,51 @@ func (p *Policy) OverrideList(after string, limit int, now uint64) api.OverrideL
 }
 
 // page returns up to limit overrides after a cursor. Keys and patterns come first, then networks.
-func (t *overrideTable) page(after string, limit int, now uint64) []api.Override {
+func (t *overrideTable) page(f OverrideFilter, after string, limit int, now uint64) []api.Override {
 	if network, ok := strings.CutPrefix(after, networkCursor); ok {
 		if key := sortKeyOf(api.OverrideID{Network: network}); len(key) > len(networkMark) {
 			after = key
 		}
 	}
 	page := []api.Override{}
-	for key, o := range t.all.from(after) {
+	for o := range t.candidates(f, after) {
 		if len(page) >= limit {
 			break
 		}
-		if key != after {
+		if o.sortKey != after && f.accepts(o) {
 			page = append(page, o.toAPI(now))
 		}
 	}
 	return page
+}
+
+// isAllowOrDeny reports whether o, which may be nil, belongs in [overrideTable.byAction].
+func (o *override) isAllowOrDeny() bool { return o != nil && o.action() != "" && !o.isBan() }
+
+func (o *override) actionKey() string { return o.action() + " " + o.sortKey }
+
+// candidates iterates over a superset of what f selects, in order, starting at a sort key.
+func (t *overrideTable) candidates(f OverrideFilter, first string) iter.Seq[*override] {
+	source, prefix := t.all, ""
+	switch {
+	case f.Contains != "":
+		return t.mayContain(f.Contains, first)
+	case f.Action != "" && f.Action != api.ActionBan:
+		source, prefix = t.byAction, f.Action+" "
+	}
+	return func(yield func(*override) bool) {
+		for key, o := range source.from(prefix + first) {
+			if !strings.HasPrefix(key, prefix) || !yield(o) {
+				return
+			}
+		}
+	}
+}
+
+// accepts reports whether f selects one of its candidates. f.Contains must be in lower case.
+func (f OverrideFilter) accepts(o *override) bool {
+	hasText := f.Contains == "" || strings.Contains(strings.ToLower(o.sortKey), f.Contains)
+	return hasText && (f.Action == "" || o.action() == f.Action)
 }
 
 // Overrides iterates over all overrides and bans.
@@ -86,8 +132,8 @@ func (p *Policy) Overrides(now uint64) iter.Seq[api.Override] {
 // Exemptions iterates over the overrides that allow all takes.
 func (p *Policy) Exemptions(now uint64) iter.Seq[api.Override] {
 	return func(yield func(api.Override) bool) {
-		for _, o := range p.overrides.all.from("") {
-			if o.action() == api.ActionAllow && !yield(o.toAPI(now)) {
+		for o := range p.overrides.candidates(OverrideFilter{Action: api.ActionAllow}, "") {
+			if !yield(o.toAPI(now)) {
 				return
 			}
 		}
