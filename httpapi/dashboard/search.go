@@ -110,7 +110,7 @@ func (s *search) run(req *pageRequest, only string, list api.PolicyList, timeout
 			s.Unfinished = append(s.Unfinished, p.Name)
 		}
 	}
-	for _, p := range list.Policies { // these come last, because a million plans take long to read
+	for _, p := range list.Policies {
 		if s.readOverrides(req, p.Name) != nil && !slices.Contains(s.Unfinished, p.Name) {
 			s.Unfinished = append(s.Unfinished, p.Name)
 		}
@@ -187,20 +187,24 @@ func fullNames(policies ...api.Policy) (names []string) {
 }
 
 func (s *search) readOverrides(req *pageRequest, policy string) error {
-	for after := ""; req.Context().Err() == nil; {
+	query := url.Values{"contains": {s.Text}}
+	for read := 0; req.Context().Err() == nil; {
 		var list api.OverrideList
-		if err := req.get("/v1/policies/"+policy+"/overrides?after="+url.QueryEscape(after), &list); err != nil {
+		if err := req.get("/v1/policies/"+policy+"/overrides?"+query.Encode(), &list); err != nil {
 			return err
 		}
+		read += len(list.Overrides) + len(list.Bans)
 		for _, o := range slices.DeleteFunc(list.Overrides, overrides.IsShared) {
 			s.add(o.Key, policy, "overrides")
 		}
 		for _, o := range slices.DeleteFunc(list.Bans, overrides.IsShared) {
 			s.add(o.Key, policy, "bans")
 		}
-		if after = list.After; after == "" {
+		// A text such as "cus" may match a million plans, and the page then asks for more of the name anyway.
+		if list.After == "" || s.HasMore && read > s.limit {
 			return nil
 		}
+		query.Set("after", list.After)
 	}
 	return req.Context().Err()
 }

@@ -31,6 +31,8 @@ type countingNode struct {
 	handler      http.Handler
 	passes, rows int
 	lacksShard   bool // so it can't read several policies at once
+
+	overrideLists, overrideBytes int
 }
 
 func newCountingNode(t *testing.T) *countingNode {
@@ -48,7 +50,16 @@ func newCountingNode(t *testing.T) *countingNode {
 	for _, activity := range []string{"/v1/top", "/v1/denials"} {
 		routes.HandleFunc(activity, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "{}") })
 	}
-	n.handler = dashboard.Wrap(routes, reporter.Search, g, 0)
+	counted := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == "GET" && strings.HasSuffix(r.URL.Path, "/overrides") {
+			list := httptest.NewRecorder()
+			routes.ServeHTTP(list, r)
+			n.overrideLists++
+			n.overrideBytes += list.Body.Len()
+		}
+		routes.ServeHTTP(w, r)
+	})
+	n.handler = dashboard.Wrap(counted, reporter.Search, g, 0)
 	for p := range 3 {
 		n.mustSend("PUT", fmt.Sprint("/v1/policies/p", p),
 			`{"max_keys": 1000, "limits": [{"algorithm": "fixed_window", "rate": 9, "per": "24h", "keep": 2}]}`)
@@ -100,4 +111,21 @@ func TestASearchMakesOnePass(t *testing.T) {
 
 	n.lacksShard = true
 	testutil.Equal(t, "the page while a shard is down", n.mustSend("GET", "/ui/search?contains=K7", ""), page)
+}
+
+func TestAPageReadsOnlyTheOverridesThatItShows(t *testing.T) {
+	n := newCountingNode(t)
+	var put []string
+	for i := range 3000 {
+		put = append(put, fmt.Sprintf(`{"key": "{cus_%d}:web", "action": "deny"}`, i))
+	}
+	n.mustSend("PATCH", "/v1/policies/p0/overrides", `{"put": [`+strings.Join(put, ",")+`]}`)
+	for _, page := range []string{"key?key=cus_2999", "customer?tag=cus_2999", "search?contains=S_2999"} {
+		n.overrideBytes = 0
+		wantInOrder(t, n.mustSend("GET", "/ui/"+page, ""), "{cus_2999}:web")
+		testutil.Between(t, "bytes of overrides for "+page, n.overrideBytes, 1, 2000)
+	}
+	n.overrideLists = 0
+	wantInOrder(t, n.mustSend("GET", "/ui/search?contains=cus&policy=p0", ""), "More keys may match")
+	testutil.Equal(t, "requests for a text that all keys contain", n.overrideLists, 1)
 }
