@@ -54,7 +54,7 @@ func TestApplyKeepsEditsMadeWhileItWaitsForConfirmation(t *testing.T) {
 	}
 	// What someone edits, as a key of the state, and whether that stops apply.
 	for edited, stops := range map[string]bool{
-		"listed": true, "new": true, "plain": true, "same": true, "stray": true,
+		"listed": true, "new": true, "plain": true, "same": false, "stray": true,
 		"listed k": true, "listed gone": true, "listed added": true, "stray added": true, "plain added": false,
 	} {
 		t.Run(edited, func(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
@@ -23,6 +24,7 @@ type applier struct {
 	client *client.Client
 	edit   *cli.EditOptions
 	result applyResult
+	zones  map[string][]api.ZoneShift // the rules in the node's responses, by time zone
 }
 
 // target is a policy that steps change.
@@ -75,8 +77,15 @@ func (a *applier) steps(p *plan) (steps []step) {
 		}
 		first := withVacatedPlans(d.Policy, &p.before[i], p.overrides[i])
 		differs := len(changedFields(p.before[i], d.Policy)) > 0
-		// An unchanged policy is sent too: that renews its time zone rules, and shows whether it is still unchanged.
-		put := step{target: t, send: func(ctx context.Context) error { return a.putPolicy(ctx, t, first, differs) }}
+		put := step{target: t, send: func(ctx context.Context) error {
+			// Before its overrides change, an unchanged policy is sent too, to show that it is still unchanged.
+			if old := &p.before[i]; len(p.overrides[i]) == 0 && a.isCurrent(old, first) {
+				a.result.Policies = append(a.result.Policies, *old)
+				a.result.verbs = append(a.result.verbs, "unchanged")
+				return nil
+			}
+			return a.putPolicy(ctx, t, first, differs)
+		}}
 		if t.revision == 0 {
 			put.change = "create policy " + t.name
 		} else if differs {
@@ -99,6 +108,17 @@ func (a *applier) steps(p *plan) (steps []step) {
 			func(ctx context.Context) error { return a.deletePolicy(ctx, t) }})
 	}
 	return steps
+}
+
+// isCurrent reports whether storing next would leave old as it is. Time zone rules come from the node's clock and time
+// zone data, so they are unknown until one policy with the same zone has been sent.
+func (a *applier) isCurrent(old *api.Policy, next api.Policy) bool {
+	rules, isKnown := a.zones[next.TimeZone]
+	if !isKnown && next.TimeZone != "" {
+		return false
+	}
+	next.Revision, next.ZoneRules = old.Revision, rules
+	return reflect.DeepEqual(toMap(old), toMap(next))
 }
 
 // withVacatedPlans adds the old plans that can only be removed after the changes have moved their keys.
@@ -140,6 +160,7 @@ func (a *applier) putPolicy(ctx context.Context, t *target, p api.Policy, differ
 	if err != nil {
 		return err
 	}
+	a.zones[p.TimeZone] = p.ZoneRules
 	if p.Revision == t.revision || t.planned != 0 && !differs {
 		verb = "unchanged"
 	}

@@ -106,7 +106,7 @@ func Apply(ctx context.Context, a *cli.App, c *client.Client, docs []policydoc.D
 
 // carryOut applies a plan. Its result is valid after an error, too.
 func carryOut(ctx context.Context, a *cli.App, c *client.Client, p *plan, edit *cli.EditOptions) (applyResult, error) {
-	run := applier{client: c, edit: edit, result: applyResult{
+	run := applier{client: c, edit: edit, zones: map[string][]api.ZoneShift{}, result: applyResult{
 		Policies: []api.Policy{}, Overrides: map[string]*api.OverrideEditResult{}, Bans: map[string]banCounts{},
 	}}
 	err := run.apply(ctx, p)
