@@ -35,11 +35,11 @@ func TestATableOfOverridesGetsAFormThatLoads(t *testing.T) {
 		"key,plan\nacme,pro\n", "acme,pro\n", "\ufeffkey;plan\r\nacme;pro\r\n", "key\tplan\nacme\tpro\n",
 		"\"key\",\"plan\"\n\"acme\",\"pro\"\n", "Customers\n\nkey,plan\n{acme}ann,pro\n",
 	} {
-		if _, errs := OverridesOf(nil).ParseFile([]byte(file)); !strings.Contains(formatErrors(errs), form) {
+		if _, errs := parseOverrides([]byte(file)); !strings.Contains(formatErrors(errs), form) {
 			t.Errorf("%q: got\n%s", file, formatErrors(errs))
 		}
 	}
-	if _, errs := OverridesOf(nil).ParseFile([]byte(form)); errs != nil {
+	if _, errs := parseOverrides([]byte(form)); errs != nil {
 		t.Errorf("the form is refused: %s", formatErrors(errs))
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"unicode/utf16"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/text/yamltext"
 )
@@ -180,16 +181,16 @@ func TestOnlyEachDocumentOfAFileMustBeSmall(t *testing.T) {
 	for ; file.Len() <= yamltext.MaxDocumentBytes; count++ {
 		fmt.Fprintf(&file, "---\nkey: %0200dk\nlimits: [{rate: 1, per: 1s}]\n", count)
 	}
-	list, errs := OverridesOf(nil).ParseFile([]byte(file.String()))
+	list, errs := parseOverrides([]byte(file.String()))
 	testutil.Equal(t, "errors", formatErrors(errs), "")
 	testutil.Equal(t, "overrides", len(list), count)
 
 	// If the parser saw this document, it would report a syntax error.
-	_, errs = OverridesOf(nil).ParseFile([]byte("# first\n---\n" + strings.Repeat("]", yamltext.MaxDocumentBytes)))
+	_, errs = parseOverrides([]byte("# first\n---\n" + strings.Repeat("]", yamltext.MaxDocumentBytes)))
 	if got := formatErrors(errs); !strings.HasPrefix(got, "2 : the document is 1048580 bytes; the maximum is 1048576") {
 		t.Errorf("got %s", got)
 	}
-	_, errs = OverridesOf(nil).ParseFile([]byte(strings.Repeat("---\na\n", 100_000)))
+	_, errs = parseOverrides([]byte(strings.Repeat("---\na\n", 100_000)))
 	testutil.Equal(t, "the last of many errors", errs[len(errs)-1].Message, "and at least 900 more errors")
 }
 
@@ -203,11 +204,11 @@ func TestAFileOfOverridesMayBeAList(t *testing.T) {
 			list = append(list, "- key: "+key+"\n  action: deny\n")
 			json = append(json, `{"key":"`+key+`","action":"deny"}`)
 		}
-		want, _ := OverridesOf(nil).ParseFile([]byte(strings.Join(documents, "---\n")))
+		want, _ := parseOverrides([]byte(strings.Join(documents, "---\n")))
 		testutil.Equal(t, "overrides", len(want), count)
 		check := func(file, wantErrors string) {
 			t.Helper()
-			got, errs := OverridesOf(nil).ParseFile([]byte(file))
+			got, errs := parseOverrides([]byte(file))
 			if text := formatErrors(errs); !strings.Contains(text, wantErrors) || (wantErrors == "") != (errs == nil) {
 				t.Errorf("%d items: got the errors %q, want %q", count, text, wantErrors)
 			} else if errs == nil && !reflect.DeepEqual(got, want) {
@@ -222,4 +223,9 @@ func TestAFileOfOverridesMayBeAList(t *testing.T) {
 		check(strings.Join(json, "\n"), "")
 		check("["+strings.Join(json, ",")+"]", map[int]string{long: "jq -c '.[]'"}[count])
 	}
+}
+
+func parseOverrides(file []byte) (list []api.Override, errs []api.FieldError) {
+	errs = OverridesOf(nil).ParseEach(file, func(o api.Override) { list = append(list, o) })
+	return list, errs
 }

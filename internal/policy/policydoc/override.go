@@ -59,25 +59,25 @@ func (c *checker) parseOverride(doc []byte) (api.Override, []api.FieldError) {
 	return o, nil
 }
 
-// ParseFile reads a file of overrides of one policy, in a list or separated by "---". It returns all
-// overrides or all errors.
-func (of OverridesOf) ParseFile(file []byte) (list []api.Override, _ []api.FieldError) {
+// ParseEach reads a file of overrides of one policy, in a list or separated by "---", and passes each to visit. If it
+// returns errors, the caller must discard them all.
+func (of OverridesOf) ParseEach(file []byte, visit func(api.Override)) []api.FieldError {
 	c := checker{acceptsLists: true, policy: of}
 	c.readFile(file, "key", func(n *yaml.Node) string {
 		o := c.readOverride(n)
 		if n.Kind == yaml.ScalarNode && n.ShortTag() == "!!str" { // that is how YAML reads a table
 			c.advise(`. If this is CSV, drop its header and write each row as: - {key: "acme", plan: pro}`)
 		}
-		list = append(list, o)
+		visit(o)
 		if o.Action == api.ActionBan { // it may stand beside an override of the same key
 			return o.ID().String() + " (ban)"
 		}
 		return o.ID().String()
 	})
 	if len(c.errs) > 0 {
-		return nil, c.errors()
+		return c.errors()
 	}
-	return list, nil
+	return nil
 }
 
 // ParseList reads the elements of a JSON list of overrides. path is the list's name in errors. It returns

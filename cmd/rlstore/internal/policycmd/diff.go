@@ -177,19 +177,18 @@ func (r *diffResult) findStrays(ctx context.Context, c *client.Client, p *plan, 
 		if d.HasOverrides || p.before[i].Revision == 0 {
 			continue
 		}
-		stored, err := overridesAndBans(ctx, c, d.Policy.Name)
-		if err != nil {
-			return cli.WithSubject("policy "+d.Policy.Name, err)
-		}
-		for _, stray := range stored {
-			if !isFromFile(&stray) && !hasUnknownOwner(&stray) {
-				continue
+		err := eachStored(ctx, c, d.Policy.Name, "", func(stray *api.Override) {
+			if !belongsInFile(stray) {
+				return
 			}
 			strays := r.StrayOverrides
-			if overrides.IsBan(&stray) {
+			if overrides.IsBan(stray) {
 				strays = r.StrayBans
 			}
 			strays[d.Policy.Name] = append(strays[d.Policy.Name], stray.ID().String())
+		})
+		if err != nil {
+			return cli.WithSubject("policy "+d.Policy.Name, err)
 		}
 	}
 	return nil

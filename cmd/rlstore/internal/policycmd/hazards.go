@@ -7,7 +7,6 @@ import (
 	"io"
 	"iter"
 	"slices"
-	"sync"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
@@ -26,29 +25,27 @@ type remotePolicy struct {
 	err error // of reading them
 }
 
-// newRemotePolicy returns a view of doc. list returns all of its overrides and bans, and is called at most once.
-func newRemotePolicy(ctx context.Context, c *client.Client, doc *api.Policy,
-	list func() ([]api.Override, error)) *remotePolicy {
+// newRemotePolicy returns a view of doc. stored has the overrides and bans that may apply to the keys of an edit.
+func newRemotePolicy(ctx context.Context, c *client.Client, doc *api.Policy, stored []api.Override) *remotePolicy {
 	p := new(remotePolicy)
-	all := sync.OnceValue(func() (all []api.Override) {
-		all, p.err = list()
-		return all
-	})
-	those := func(is func(api.Override) bool) iter.Seq[api.Override] {
+	withAction := func(action string) iter.Seq[api.Override] {
 		return func(yield func(api.Override) bool) {
-			for _, o := range all() {
-				if is(o) && !yield(o) {
+			if doc.Revision == 0 { // the policy is new
+				return
+			}
+			for o, err := range c.EachOverride(ctx, doc.Name, action) {
+				p.err = cmp.Or(p.err, err)
+				if err != nil || !yield(o) {
 					return
 				}
 			}
 		}
 	}
-	applying := sync.OnceValue(func() func(api.OverrideID) *api.Override { return overrides.Lookup(all()) })
 	p.Stored = hazards.Stored{
 		Policy:     doc,
-		Overrides:  those(func(api.Override) bool { return true }),
-		Exemptions: those(func(o api.Override) bool { return o.Action == api.ActionAllow }),
-		Applying:   func(id api.OverrideID) *api.Override { return applying()(id) },
+		Overrides:  withAction(""),
+		Exemptions: withAction(api.ActionAllow),
+		Applying:   overrides.Lookup(stored),
 		IsUsed: func(key string) bool {
 			return slices.ContainsFunc([]string{doc.Name, api.Anonymous(doc.Name)}, func(part string) bool {
 				x, err := c.Explain(ctx, part, key, 1)
@@ -63,12 +60,7 @@ func newRemotePolicy(ctx context.Context, c *client.Client, doc *api.Policy,
 func (p *plan) findHazards(ctx context.Context, c *client.Client) (list []hazards.Hazard, _ error) {
 	for i := range p.docs {
 		d, old := &p.docs[i], &p.before[i]
-		remote := newRemotePolicy(ctx, c, old, func() ([]api.Override, error) {
-			if d.HasOverrides || old.Revision == 0 {
-				return p.stored[i], nil
-			}
-			return overridesAndBans(ctx, c, old.Name)
-		})
+		remote := newRemotePolicy(ctx, c, old, p.stored[i])
 		if old.Revision == 0 {
 			remote.Policy = nil
 		}
@@ -79,9 +71,7 @@ func (p *plan) findHazards(ctx context.Context, c *client.Client) (list []hazard
 		}
 	}
 	for i, old := range p.doomed {
-		remote := newRemotePolicy(ctx, c, &p.doomed[i], func() ([]api.Override, error) {
-			return overridesAndBans(ctx, c, old.Name)
-		})
+		remote := newRemotePolicy(ctx, c, &p.doomed[i], nil)
 		list = append(list, hazards.OfDeletion(remote.Stored, p.format)...)
 		if remote.err != nil {
 			return nil, cli.WithSubject("policy "+old.Name, remote.err)
@@ -120,16 +110,11 @@ func hasSecret(list []hazards.Hazard) bool {
 	return slices.ContainsFunc(list, func(h hazards.Hazard) bool { return h.HasSecret })
 }
 
-// checkOverrides returns the node's refusal of a list of writes, or nil. stored has all overrides and bans, or is nil.
+// checkOverrides returns the node's refusal of a list of writes, or nil. stored is from [lookUpNeighbors].
 func checkOverrides(ctx context.Context, c *client.Client, doc *api.Policy, list, stored []api.Override) error {
-	remote := newRemotePolicy(ctx, c, doc, func() ([]api.Override, error) {
-		if stored != nil {
-			return stored, nil
-		}
-		return overridesAndBans(ctx, c, doc.Name)
-	})
+	remote := newRemotePolicy(ctx, c, doc, stored)
 	var explainErr error
-	if stored == nil { // the list is short, and the policy may have millions
+	if len(list) <= maxSinglePuts { // stored may be incomplete
 		remote.Applying = func(id api.OverrideID) *api.Override {
 			x, err := c.Explain(ctx, doc.Name, cmp.Or(id.Key, id.Network), 1)
 			explainErr = cmp.Or(explainErr, err)

@@ -8,15 +8,30 @@ import (
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 )
 
-// overridesAndBans returns the overrides of a policy, followed by its bans.
-func overridesAndBans(ctx context.Context, c *client.Client, policy string) ([]api.Override, error) {
-	list, err := c.Overrides(ctx, policy)
-	if err != nil {
-		return nil, err
-	}
-	bans, err := c.Bans(ctx, policy)
-	return append(list, bans...), err
+// readStored returns the overrides and bans of a policy that keep accepts. A policy may have millions, so keep must
+// accept few. Unless action is "", the node sends only those with that action.
+func readStored(ctx context.Context, c *client.Client, policy, action string,
+	keep func(*api.Override) bool) (list []api.Override, _ error) {
+	err := eachStored(ctx, c, policy, action, func(o *api.Override) {
+		if keep(o) {
+			list = append(list, *o)
+		}
+	})
+	return list, err
 }
+
+// eachStored is like [readStored], but passes each override to visit.
+func eachStored(ctx context.Context, c *client.Client, policy, action string, visit func(*api.Override)) error {
+	for o, err := range c.EachOverride(ctx, policy, action) {
+		if err != nil {
+			return err
+		}
+		visit(&o)
+	}
+	return nil
+}
+
+func keepAll(*api.Override) bool { return true }
 
 // splitBans separates the bans in a list from the other overrides. Neither result is nil.
 func splitBans(list []api.Override) (others, bans []api.Override) {

@@ -1,10 +1,91 @@
 package policycmd
 
 import (
+	"cmp"
+	"context"
+	"slices"
+
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/policy/hazards"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/policy/warnings"
 )
+
+// isNeighbor reports whether a stored override may affect the rows of a list, or undercut one of the list's denies.
+func isNeighbor(o *api.Override, list rowIndex, denies overrides.Index) bool {
+	if overrides.IsBan(o) && (overrides.IsShared(*o) || list.get(api.OverrideID{Key: o.Key}) != nil) {
+		return true
+	}
+	return o.Action == api.ActionAllow || list.mayCoverOthers(o) || denies.Covering(o) != nil
+}
+
+// lookUpNeighbors returns the overrides of a list that may deserve a refusal or a warning, their positions in it, and
+// the stored overrides and bans that those depend on. The rest is routine, and stays packed.
+func lookUpNeighbors(ctx context.Context, c *client.Client, p *api.Policy,
+	all *packedList) (list []api.Override, positions []int, stored []api.Override, err error) {
+	var actions []api.Override
+	for o := range unpacked(all.rows) {
+		if o.Action != "" {
+			actions = append(actions, o)
+		}
+	}
+	isShort := len(all.rows) <= maxSinglePuts // [lookUpChanges] looks up their own keys
+	_, bans := splitBans(actions)
+	sources := []string{""}
+	switch onlyBans := len(bans) == len(all.rows); {
+	case isShort && !slices.ContainsFunc(actions, overrides.ShutsOutMany):
+		sources = nil
+	case isShort && onlyBans:
+		sources = []string{api.ActionAllow}
+	case onlyBans:
+		sources = []string{api.ActionAllow, api.ActionBan}
+	}
+	index, denies := all.index(), overrides.NewIndex(actions, api.ActionDeny)
+	for _, action := range sources {
+		err = cmp.Or(err, eachStored(ctx, c, p.Name, action, func(o *api.Override) {
+			if isNeighbor(o, index, denies) {
+				stored = append(stored, *o)
+			} else if row := index.get(o.ID()); row != nil {
+				row.stored = all.pack(*o)
+			}
+		}))
+	}
+
+	applying, banned := overrides.Lookup(stored), overrides.NewIndex(slices.Concat(stored, bans), api.ActionBan)
+	i, sendsEach := 0, all.sendsEach()
+	for o := range unpacked(all.rows) {
+		before := applying(o.ID())
+		row := all.rows[i]
+		if row.stored != "" {
+			before = new(row.unpack(row.stored))
+		}
+		// The first rows always stay, because the rules for a short list differ.
+		if sendsEach || i <= maxSinglePuts || banned.Covering(&o) != nil || !isRoutine(p, before, &o) {
+			list, positions = append(list, o), append(positions, i)
+			if row.stored != "" {
+				stored = append(stored, *before)
+			}
+		}
+		i++
+	}
+	return list, positions, stored, err
+}
+
+// isRoutine reports whether writing o causes no refusal and no warning. before applies to its keys so far, or is nil.
+func isRoutine(p *api.Policy, before, o *api.Override) bool {
+	if o.Action != "" { // it may affect others
+		return false
+	}
+	stored := hazards.Empty()
+	stored.Policy, stored.Applying = p, func(api.OverrideID) *api.Override { return before }
+	changes := []warnings.Change{{ID: o.ID(), New: o}}
+	if before != nil && before.ID() == o.ID() {
+		changes[0].Applies = before
+	}
+	return len(hazards.OfOverrides(stored, []api.Override{*o}, nil)) == 0 &&
+		len(warnings.Losses(p, changes)) == 0 && len(warnings.OfOverrides(p, changes)) == 0
+}
 
 // deniesMany reports whether a change denies a pattern or a network.
 func deniesMany(c warnings.Change) bool {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"iter"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -27,17 +28,18 @@ func newOverrideList(a *cli.App) *cobra.Command {
 		Args:        cli.ArgsBetween(1, 1),
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
 			name := policyOfOverrides(a, args[0])
-			all, err := overridesAndBans(ctx, c, name)
+			others, bans, err := readListing(ctx, c, name, plan)
 			if err != nil {
 				return err
 			}
 			if plan != "" {
-				all = withPlan(all, plan)
 				warnAboutUnknownPlan(ctx, a, c, name, plan)
 			}
-			overrides, bans := splitBans(all)
-			answer := map[string]any{"policy": name, "overrides": overrides, "bans": bans}
-			return a.Print(answer, func(w io.Writer) { writeOverrides(w, all) })
+			answer := map[string]any{"policy": name, "overrides": []any{}, "bans": []any{}}
+			lists := map[string]iter.Seq[api.Override]{"overrides": unpacked(others), "bans": slices.Values(bans)}
+			return cli.PrintLong(a, answer, lists, func(w io.Writer) {
+				writeRows(w, bans, lists["overrides"], lists["bans"])
+			})
 		}),
 	}
 	cmd.Flags().StringVar(&plan, "plan", "", "list only the keys of this `plan`")
@@ -60,32 +62,47 @@ func warnAboutUnknownPlan(ctx context.Context, a *cli.App, c *client.Client, nam
 	}
 }
 
-// withPlan returns the overrides that have a plan in any layer, and the bans that cover them.
-func withPlan(all []api.Override, plan string) (list []api.Override) {
-	bans, isNeeded := overrides.NewIndex(all, api.ActionBan), map[*api.Override]bool{}
-	hasPlan := func(layer *api.Override) bool { return layer.Plan == plan }
-	for i := range all { // bans come last
-		if o := &all[i]; isNeeded[o] || slices.ContainsFunc(overrides.Of(o), hasPlan) {
-			list = append(list, *o)
-			isNeeded[bans.Covering(o)] = true
+// readListing returns the overrides and the bans of a policy. Unless plan is "", it returns only the overrides that
+// have that plan in any layer, and the bans that cover them.
+func readListing(ctx context.Context, c *client.Client, name, plan string) ([]*packedRow, []api.Override, error) {
+	var others packedList
+	hasPlan := func(layer *api.Override) bool { return plan == "" || layer.Plan == plan }
+	bans, err := readStored(ctx, c, name, "", func(o *api.Override) bool {
+		if !overrides.IsBan(o) && slices.ContainsFunc(overrides.Of(o), hasPlan) {
+			others.add(*o)
+		}
+		return overrides.IsBan(o)
+	})
+	if err != nil || plan == "" {
+		return others.rows, bans, err
+	}
+	index, isNeeded := overrides.NewIndex(bans, api.ActionBan), map[api.OverrideID]bool{}
+	for o := range unpacked(others.rows) {
+		if ban := index.Covering(&o); ban != nil {
+			isNeeded[ban.ID()] = true
 		}
 	}
-	return list
+	return others.rows, slices.DeleteFunc(bans, func(ban api.Override) bool { return !isNeeded[ban.ID()] }), nil
 }
 
 // writeOverrides writes a table of overrides and bans.
-func writeOverrides(w io.Writer, list []api.Override) {
-	bans := overrides.NewIndex(list, api.ActionBan)
+func writeOverrides(w io.Writer, list []api.Override) { writeRows(w, list, slices.Values(list)) }
+
+// writeRows writes some lists as one table, and marks the rows that one of bans covers.
+func writeRows(w io.Writer, bans []api.Override, lists ...iter.Seq[api.Override]) {
+	index := overrides.NewIndex(bans, api.ActionBan)
 	cli.WriteRow(w, "KEY", "LIMITS", "EXPIRES IN", "AUTHOR", "REASON")
-	for _, o := range list {
-		expires := "never"
-		if o.ExpiresInMS > 0 {
-			expires = describe.DurationMS(o.ExpiresInMS)
+	for _, list := range lists {
+		for o := range list {
+			expires := "never"
+			if o.ExpiresInMS > 0 {
+				expires = describe.DurationMS(o.ExpiresInMS)
+			}
+			text := describe.Override(&o)
+			if !overrides.IsBan(&o) && index.Covering(&o) != nil {
+				text = "(banned) " + text
+			}
+			cli.WriteRow(w, o.ID(), text, expires, o.Author, o.Reason)
 		}
-		text := describe.Override(&o)
-		if !overrides.IsBan(&o) && bans.Covering(&o) != nil {
-			text = "(banned) " + text
-		}
-		cli.WriteRow(w, o.ID(), text, expires, o.Author, o.Reason)
 	}
 }

@@ -187,11 +187,11 @@ func (o *overrideRemoveOptions) liftList(ctx context.Context, a *cli.App, c *cli
 	if err != nil {
 		return err
 	}
-	list, result := c.Bans, "lifted the bans"
+	result := "lifted the bans"
 	if o.action == api.ActionDeny {
-		list, result = c.Overrides, "removed the denies"
+		result = "removed the denies"
 	}
-	stored, err := list(ctx, o.policy)
+	stored, err := readStored(ctx, c, o.policy, o.action, keepAll)
 	if err != nil {
 		return err
 	}

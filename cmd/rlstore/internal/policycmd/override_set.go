@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -113,9 +112,9 @@ or change when an earlier merge expires.`,
 func (o *overrideSetOptions) isTemporary() bool { return o.ttl != "" || o.until != "" }
 
 // overrides reads the overrides from the file or from the command line.
-func (o *overrideSetOptions) overrides(a *cli.App, args []string, parser policydoc.OverridesOf) ([]api.Override, error) {
+func (o *overrideSetOptions) overrides(a *cli.App, args []string, parser policydoc.OverridesOf) (*packedList, error) {
 	if o.files = policyfiles.Distinct(o.files); o.files == nil {
-		return o.fromFlags(args, parser)
+		return packed(o.fromFlags(args, parser))
 	}
 	if o.plan != "" || o.startsOn != "" || o.then != "" {
 		return nil, cli.Usagef("-f can't be combined with --plan, --starts-on or --then; put them in the file")
@@ -128,21 +127,30 @@ func (o *overrideSetOptions) overrides(a *cli.App, args []string, parser policyd
 		return nil, cli.Usagef("-f can't be combined with KEY, --network, --limit, --ttl or --until; put them in the file")
 	}
 	if o.action != "" {
-		return o.fromNetworks(a, parser)
+		return packed(o.fromNetworks(a, parser))
 	}
 	return o.fromFiles(a, parser)
 }
 
-func (o *overrideSetOptions) fromFiles(a *cli.App, parser policydoc.OverridesOf) (all []api.Override, _ error) {
-	defer debug.SetGCPercent(debug.SetGCPercent(400)) // parsing makes much garbage, and keeps little
-	fileOf := map[api.OverrideID]string{}
+func (o *overrideSetOptions) fromFiles(a *cli.App, parser policydoc.OverridesOf) (*packedList, error) {
+	all := new(packedList)
+	var earlier []rowIndex // for each file
 	for _, file := range o.files {
 		text, err := readList(a, file)
 		if err != nil {
 			return nil, err
 		}
 		name := policyfiles.Name(file)
-		list, errs := parser.ParseFile(text)
+		var list packedList
+		var repeated error
+		errs := parser.ParseEach(text, func(override api.Override) {
+			list.add(override)
+			id := override.ID()
+			if i := slices.IndexFunc(earlier, func(x rowIndex) bool { return x.get(id) != nil }); i >= 0 {
+				repeated = cmp.Or(repeated, fmt.Errorf("nothing was changed, because the %s is in both %s and %s; "+
+					"remove one", describe.Subject(id), policyfiles.Name(o.files[i]), name))
+			}
+		})
 		if len(errs) > 0 {
 			if networks, _, _ := policydoc.ParseNetworks(text); networks != nil {
 				return nil, cli.Usagef("%s is a list of networks; say what to do with them, as in --action ban. "+
@@ -151,15 +159,11 @@ func (o *overrideSetOptions) fromFiles(a *cli.App, parser policydoc.OverridesOf)
 			policyfiles.PrintErrors(a, file, errs)
 			return nil, errFileHasErrors
 		}
-		for _, override := range list {
-			id := override.ID()
-			if other, ok := fileOf[id]; ok {
-				return nil, fmt.Errorf("nothing was changed, because the %s is in both %s and %s; remove one",
-					describe.Subject(id), other, name)
-			}
-			fileOf[id] = name
+		if repeated != nil {
+			return nil, repeated
 		}
-		all = append(all, list...)
+		all.rows, earlier = append(all.rows, list.rows...), append(earlier, list.index())
+		all.hasMerge = all.hasMerge || list.hasMerge
 	}
 	return all, nil
 }
@@ -169,7 +173,7 @@ var errFileHasErrors = errors.New("nothing was changed, because the file has err
 // fromNetworks gives each network of a list the override that the flags describe.
 func (o *overrideSetOptions) fromNetworks(a *cli.App, parser policydoc.OverridesOf) ([]api.Override, error) {
 	networks, _, err := readNetworks(a, o.files, o.action, func(text []byte) (bool, error) {
-		if list, _ := parser.ParseFile(text); list != nil {
+		if parser.ParseEach(text, func(api.Override) {}) == nil {
 			return false, cli.Usagef("-f can't be combined with --action for a file of overrides; put it in the file")
 		}
 		return false, nil
@@ -285,18 +289,18 @@ func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args 
 		}
 		return &p
 	})
-	list, err := o.overrides(a, args, lookUpPolicy)
+	all, err := o.overrides(a, args, lookUpPolicy)
 	if err != nil {
 		return err
 	}
-	if namesAnonymous && slices.ContainsFunc(list, func(o api.Override) bool { return !overrides.NamesAddresses(&o) }) {
-		return cli.Usagef("an override can't be for anonymous takes alone; to include the other callers, write %q, "+
-			"or else edit the policy's section anonymous", args[0])
-	}
-	for i := 0; i < len(list) && err == nil; i++ { // don't store half of a file that can't work
-		if list[i].Plan != "" && len(list) > 1 {
-			if problem := policy.CheckOverrideFits(lookUpPolicy(), &list[i]); problem != nil {
-				err = fmt.Errorf("nothing was changed: override %s: %s", list[i].ID(), problem.Detail)
+	for override := range unpacked(all.rows) {
+		if namesAnonymous && !overrides.NamesAddresses(&override) {
+			return cli.Usagef("an override can't be for anonymous takes alone; to include the other callers, write %q, "+
+				"or else edit the policy's section anonymous", args[0])
+		}
+		if err == nil && override.Plan != "" && len(all.rows) > 1 { // don't store half of a file that can't work
+			if problem := policy.CheckOverrideFits(lookUpPolicy(), &override); problem != nil {
+				err = fmt.Errorf("nothing was changed: override %s: %s", override.ID(), problem.Detail)
 			}
 		}
 	}
@@ -311,14 +315,17 @@ func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args 
 		a.WarnIfSecret(cmd.Context(), c, args[0], args[1])
 	}
 	if o.merge && len(args) > 1 {
-		list[0].Key = a.ChooseKey(list[0].Key, cli.InPolicy(cmd.Context(), c, args[0]))
+		all.rows[0].name = a.ChooseKey(all.rows[0].name, cli.InPolicy(cmd.Context(), c, args[0]))
 	}
-	load := overrideLoad{app: a, client: c, policy: args[0], options: o.EditOptions, list: list}
-	changes := lookUpChanges(cmd.Context(), c, args[0], list)
+	load := overrideLoad{app: a, client: c, policy: args[0], options: o.EditOptions, list: all}
 	current, _ := c.Policy(cmd.Context(), args[0]) // the warnings that need its limits can be left out
 	current.Name = args[0]
-	neighbors := lookUpNeighbors(cmd.Context(), c, args[0], list, changes)
+	list, positions, neighbors, readErr := lookUpNeighbors(cmd.Context(), c, &current, all)
+	changes := lookUpChanges(cmd.Context(), c, args[0], list, neighbors)
 	if !o.Force && current.Limits != nil { // otherwise, the write itself says what is wrong
+		if readErr != nil {
+			return readErr
+		}
 		if err := checkOverrides(cmd.Context(), c, &current, list, neighbors); err != nil {
 			return err
 		}
@@ -329,12 +336,13 @@ func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args 
 		return err
 	}
 	loadErr := load.run(cmd.Context()) // the overrides stored before it are still printed
-	changes = changes[:load.done]
+	done, _ := slices.BinarySearch(positions, load.done)
+	changes = changes[:done]
 	for i := range load.stored {
 		changes[i].Stored = &load.stored[i]
 	}
 	if len(changes) > maxSinglePuts || slices.ContainsFunc(changes, deniesMany) {
-		noteNeighbors(changes, afterWrites(neighbors, list[:load.done]))
+		noteNeighbors(changes, afterWrites(neighbors, list[:done]))
 	}
 	if len(load.stored) > 0 && o.Author != "" && load.stored[0].Author != o.Author {
 		fmt.Fprintln(a.Stderr, "note: --author has no effect, because the history names the access token")
@@ -345,13 +353,13 @@ func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args 
 }
 
 // lookUpChanges pairs overrides with those that they replace, and with the bans above them. That is only for warnings,
-// so it ignores errors, and doesn't look up a long list.
-func lookUpChanges(ctx context.Context, c *client.Client, policy string, list []api.Override) []warnings.Change {
+// so it ignores errors. For a long list, it uses only stored.
+func lookUpChanges(ctx context.Context, c *client.Client, policy string, list, stored []api.Override) []warnings.Change {
 	changes := make([]warnings.Change, len(list))
-	lookUp := len(list) <= maxSinglePuts
+	lookUp, index := len(list) <= maxSinglePuts, byID(stored)
 	for i := range list {
 		o := &list[i]
-		changes[i] = warnings.Change{ID: o.ID(), New: o}
+		changes[i] = warnings.Change{ID: o.ID(), New: o, Applies: index[o.ID()]}
 		if !lookUp || overrides.IsBan(o) {
 			continue
 		}
@@ -360,21 +368,6 @@ func lookUpChanges(ctx context.Context, c *client.Client, policy string, list []
 		changes[i].Learn(&x)
 	}
 	return changes
-}
-
-// lookUpNeighbors returns the stored overrides and bans, and tells changes which of them they replace. A policy may
-// have millions, so it returns nil if lookUpChanges can tell enough.
-func lookUpNeighbors(ctx context.Context, c *client.Client, policy string, list []api.Override,
-	changes []warnings.Change) []api.Override {
-	if len(list) <= maxSinglePuts && !slices.ContainsFunc(list, overrides.ShutsOutMany) {
-		return nil
-	}
-	stored, _ := overridesAndBans(ctx, c, policy) // it is only for warnings
-	index := byID(stored)
-	for i := range changes {
-		changes[i].Applies = cmp.Or(changes[i].Applies, index[changes[i].ID])
-	}
-	return stored
 }
 
 // afterWrites returns the overrides and bans of a policy after some have been written.

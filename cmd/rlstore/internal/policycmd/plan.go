@@ -25,7 +25,7 @@ type plan struct {
 	docs      []policydoc.Doc
 	before    []api.Policy // at revision 0 if the policy is new
 	overrides [][]warnings.Change
-	stored    [][]api.Override // with the bans; nil if the file has no list of overrides
+	stored    [][]api.Override // see [storedForFile]; nil if the file has no list of overrides
 
 	format  uint8 // of the cluster
 	hazards []hazards.Hazard
@@ -33,6 +33,9 @@ type plan struct {
 	doomed           []api.Policy // --prune deletes them
 	unusedNamespaces []string     // of --prune
 }
+
+// maxSingleReads is the most policies that are read one by one. Each read costs a log entry, as does the whole list.
+const maxSingleReads = 20
 
 // newPlan compares docs with the cluster. It reads a policy before its overrides, so if they change in between, the
 // policy's revision is out of date and apply notices.
@@ -42,11 +45,25 @@ func newPlan(ctx context.Context, c *client.Client, docs []policydoc.Doc, prune 
 		return nil, err
 	}
 	p := &plan{docs: docs, format: cluster.Format.Active}
+	var list api.PolicyList
+	if prune.enabled || len(docs) > maxSingleReads {
+		if list, err = c.Policies(ctx); err != nil {
+			return nil, err
+		}
+	}
+	listed := map[string]api.Policy{}
+	for _, old := range list.Policies {
+		listed[old.Name] = old
+	}
 	for _, d := range docs {
 		var stored []api.Override
-		old, err := c.Policy(ctx, d.Policy.Name)
+		var err error
+		old, isListed := listed[d.Policy.Name]
+		if !isListed { // it is new, or the access token doesn't cover it
+			old, err = c.Policy(ctx, d.Policy.Name)
+		}
 		if err == nil && d.HasOverrides {
-			stored, err = overridesAndBans(ctx, c, d.Policy.Name)
+			stored, err = storedForFile(ctx, c, &d, p.format)
 		}
 		if err != nil && !errors.Is(err, client.ErrUnknownPolicy) {
 			return nil, cli.WithSubject("policy "+d.Policy.Name, err)
@@ -56,10 +73,6 @@ func newPlan(ctx context.Context, c *client.Client, docs []policydoc.Doc, prune 
 		p.before, p.overrides, p.stored = append(p.before, old), append(p.overrides, changes), append(p.stored, stored)
 	}
 	if prune.enabled {
-		list, err := c.Policies(ctx)
-		if err != nil {
-			return nil, err
-		}
 		p.unusedNamespaces = prune.unusedNamespaces(list.Policies, docs)
 		for _, stray := range notInFiles(list.Policies, docs) {
 			if prune.covers(stray.Name) {
@@ -70,6 +83,24 @@ func newPlan(ctx context.Context, c *client.Client, docs []policydoc.Doc, prune 
 	p.hazards, err = p.findHazards(ctx, c)
 	return p, err
 }
+
+// storedForFile returns the stored overrides and bans, except for those that have no bearing on d's list.
+func storedForFile(ctx context.Context, c *client.Client, d *policydoc.Doc, format uint8) ([]api.Override, error) {
+	var listed packedList
+	for _, o := range d.Overrides {
+		listed.rows = append(listed.rows, &packedRow{name: nameOf(o.ID())})
+	}
+	index, denies := listed.index(), overrides.NewIndex(d.Overrides, api.ActionDeny)
+	return readStored(ctx, c, d.Policy.Name, "", func(o *api.Override) bool {
+		if base := overrides.Permanent(o); base != nil && (base.FromFile || isDrift(base, format)) {
+			return true
+		}
+		return index.get(o.ID()) != nil || isNeighbor(o, index, denies)
+	})
+}
+
+// belongsInFile reports whether a file has set o, or should list it. o may be nil.
+func belongsInFile(o *api.Override) bool { return o != nil && isFromFile(o) || hasUnknownOwner(o) }
 
 // compareOverrides returns the changes that make wanted the only overrides from a file.
 //
@@ -119,16 +150,18 @@ func hasUnknownOwner(o *api.Override) bool {
 	return o != nil && !o.FromFile && !overrides.IsTemporary(o) && !policy.IsPlanOrBan(o)
 }
 
-// drift returns the overrides of docs[i] that apply keeps, although the file's list should probably have them: each
-// allow, because it lifts the limit, and all that may be from a file if the cluster can't record that yet.
+// isDrift reports whether apply would keep o although the file's list should probably have it: each allow, because it
+// lifts the limit, and all that may be from a file if the cluster can't record that yet. o may be nil.
+func isDrift(o *api.Override, format uint8) bool {
+	return hasUnknownOwner(o) && (o.Action == api.ActionAllow || !formats.FileOverrides.In(format))
+}
+
+// drift returns the overrides that docs[i] doesn't list, and that [isDrift] accepts.
 func (p *plan) drift(i int) (ids []api.OverrideID) {
 	listed := byID(p.docs[i].Overrides)
 	for j := range p.stored[i] {
 		o := overrides.Permanent(&p.stored[i][j])
-		if !hasUnknownOwner(o) || listed[o.ID()] != nil {
-			continue
-		}
-		if o.Action == api.ActionAllow || !formats.FileOverrides.In(p.format) {
+		if isDrift(o, p.format) && listed[o.ID()] == nil {
 			ids = append(ids, o.ID())
 		}
 	}

@@ -1,11 +1,13 @@
 package policycmd
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"io"
+	"iter"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -76,21 +78,21 @@ func newGet(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			file := policyFile{Policy: p}
+			if !withOverrides && a.WantsJSON() {
+				return a.Print(p, nil)
+			}
+			var list packedList
 			if withOverrides {
-				if file.Overrides, err = permanentOverrides(ctx, c, p.Name); err != nil {
-					return err
-				}
+				err = eachStored(ctx, c, p.Name, "", func(o *api.Override) {
+					if base := overrides.Permanent(o); belongsInFile(base) {
+						list.add(*base)
+					}
+				})
 			}
-			if a.WantsJSON() {
-				return a.Print(file, nil)
-			}
-			doc, err := policyYAML(file)
 			if err != nil {
 				return err
 			}
-			_, err = safetext.Writer{To: a.Stdout}.Write(doc)
-			return err
+			return printPolicyFile(a, p, list.rows, withOverrides)
 		}),
 	}
 	cmd.Flags().BoolVar(&withOverrides, "overrides", false,
@@ -119,15 +121,36 @@ func asInFile(o *api.Override) fileOverride {
 	return fileOverride{o.Key, o.Network, o.Limits, o.Plan, o.StartsOn, o.Action, o.Reason}
 }
 
-func permanentOverrides(ctx context.Context, c *client.Client, policy string) ([]fileOverride, error) {
-	stored, err := overridesAndBans(ctx, c, policy)
-	list := []fileOverride{}
-	for _, o := range stored {
-		if base := overrides.Permanent(&o); base != nil && (base.FromFile || hasUnknownOwner(base)) {
-			list = append(list, asInFile(base))
+// printPolicyFile prints a policy, followed by its overrides if it has a list of them.
+func printPolicyFile(a *cli.App, p api.Policy, rows []*packedRow, hasList bool) error {
+	items := func(rows []*packedRow) iter.Seq[fileOverride] {
+		return func(yield func(fileOverride) bool) {
+			unpacked(rows)(func(o api.Override) bool { return yield(asInFile(&o)) })
 		}
 	}
-	return list, err
+	file := policyFile{Policy: p}
+	if hasList {
+		file.Overrides = []fileOverride{}
+	}
+	if a.WantsJSON() {
+		return cli.PrintLong(a, file, map[string]iter.Seq[fileOverride]{"overrides": items(rows)}, nil)
+	}
+	const piece = 100 // the YAML library takes 17 KiB for each override of a document
+	for i := 0; i == 0 || i < len(rows); i += piece {
+		file.Overrides = slices.AppendSeq(file.Overrides[:0], items(rows[i:min(i+piece, len(rows))]))
+		doc, err := policyYAML(file)
+		if err != nil {
+			return err
+		}
+		if i > 0 {
+			_, doc, _ = bytes.Cut(doc, []byte("\noverrides:\n"))
+		}
+		if _, err := (safetext.Writer{To: a.Stdout}).Write(doc); err != nil {
+			return err
+		}
+		file.Policy = api.Policy{} // it has been printed
+	}
+	return nil
 }
 
 // policyYAML formats a policy as a person would, with a line for each field and each limit. The fields have the
