@@ -118,7 +118,8 @@ func (r *UsageReader) turnTo(policy, key string) bool {
 	if policy != r.policy.Policy {
 		r.policy = r.others[policy]
 	}
-	return r.policy != nil && ContainsFold(key, r.query.Search)
+	isOverflow := key == "" || store.IsOverflowKey(key)
+	return r.policy != nil && (isOverflow || ContainsFold(key, r.query.Search))
 }
 
 // otherPolicy returns [Usage.OtherPolicy] for the record that is being read.

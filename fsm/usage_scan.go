@@ -78,7 +78,7 @@ type UsageQuery struct {
 	// Parts asks for rows that must be added up with stray ones. Their Used may be 0 or negative.
 	Parts bool
 
-	Search string        // a part of the key; see [ContainsFold]. The rows of overflow are then incomplete
+	Search string        // a part of the key; see [ContainsFold]. The rows of overflow always match
 	Others []*policy.Set // further policies to read in the same pass; not with Key
 }
 

@@ -68,13 +68,13 @@ func checkLookupAndSearch(t *testing.T, r *rig, sets []*policy.Set) (overflowRow
 		for _, u := range all {
 			if u.Key == "" {
 				overflowRows++
-				continue
+			} else {
+				key = u.Key
 			}
-			key = u.Key
 			if i > 0 {
 				u.OtherPolicy = set.Policy
 			}
-			if strings.Contains(u.Key, "1") {
+			if u.Key == "" || strings.Contains(u.Key, "1") {
 				matches = append(matches, u)
 			}
 		}
@@ -82,6 +82,6 @@ func checkLookupAndSearch(t *testing.T, r *rig, sets []*policy.Set) (overflowRow
 		wantSameRows(t, "a lookup", r.readRows(UsageQuery{Set: set, Parts: true, Key: key, OnlyKey: true}), own)
 	}
 	found := r.readRows(UsageQuery{Set: sets[0], Others: sets[1:], Parts: true, Search: "1"})
-	wantSameRows(t, "a search", slices.DeleteFunc(found, func(u Usage) bool { return u.Key == "" }), matches)
+	wantSameRows(t, "a search", found, matches)
 	return overflowRows
 }

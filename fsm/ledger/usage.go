@@ -293,13 +293,13 @@ func (l *Ledger) SharedNames(policy string) map[string]int {
 
 // Rows calls visit for each selected row that is still kept, right after wants has accepted it. All records of a key
 // are in the same stripe. The rows share the ledger's memory.
-func (l *Ledger) Rows(in table.Selection, now int64, wants func(policy, name string) bool, visit func(*Row)) {
+func (l *Ledger) Rows(in table.Selection, now int64, wants func(policy, key string) bool, visit func(*Row)) {
 	var row Row
 	for _, s := range [...]*shelf{&l.latest, &l.archive} {
 		for r := range s.Select(in) {
 			lab := l.labels.get(r.SetID())
 			isKept := lab != nil && lab.kind == kindRow && now < lab.Until
-			if isKept && wants(lab.Policy, r.Key()) {
+			if isKept && wants(lab.Policy, keyOf(r.Key())) {
 				row = rowOf(lab, r.Key(), valuesOf(r), now)
 				visit(&row)
 			}

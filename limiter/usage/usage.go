@@ -62,14 +62,16 @@ func (r *Reporter) Each(ctx context.Context, q api.UsageQuery, begin func(api.Us
 		passes = []func(*fsm.Usage) error{l.holdStray, l.visitOrHold}
 	}
 	l.straysAreHeld = len(passes) > 1
-	rows := fsm.UsageQuery{Set: f.set, Key: q.Key, OnlyKey: q.Key != "", Parts: l.straysAreHeld}
+	rows := fsm.UsageQuery{
+		Set: f.set, Key: q.Key, OnlyKey: q.Key != "", Parts: l.straysAreHeld, Search: cmp.Or(q.Prefix, q.Tag, q.Search),
+	}
 	for _, pass := range passes {
 		if err := l.read(ctx, scan, rows, pass); err != nil {
 			return err
 		}
 	}
-	if rows.OnlyKey && f.checkFound() != nil { // the query is still right if other keys have such rows
-		rows.OnlyKey = false
+	if (rows.OnlyKey || rows.Search != "") && f.checkFound() != nil { // the query is still right if other keys have such rows
+		rows.OnlyKey, rows.Search = false, ""
 		if err := l.read(ctx, scan, rows, func(*fsm.Usage) error { return nil }); err != nil {
 			return err
 		}
