@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -92,4 +93,15 @@ func TestResultsOfOneKindDoNotShareMemory(t *testing.T) {
 		`{"requests":[{"op":"peek","policy":"p","key":"a"},{"op":"peek","policy":"p","key":"b"}]}`, jsonType)
 	wantResponse(t, r, http.StatusOK, `"key":"a","limit":5,"remaining":2`, `"used":3`, `"used":0`)
 	wantResponse(t, node.do("POST", "/v1/batch", `{"requests":[]}`, jsonType), http.StatusBadRequest, "0 requests")
+}
+
+func TestAReadTokenCanOnlyPeekInABatch(t *testing.T) {
+	node := newAuthNode(t)
+	node.addPolicies(`{name: p, limits: [{rate: 5, per: 1h}]}`)
+	reader := node.createToken("reader", api.RoleRead)
+	for _, op := range []string{"take", "refund", "reserve", "acquire"} {
+		r := node.do("POST", "/v1/batch",
+			`{"requests":[{"op":"`+op+`","policy":"p","key":"a"},{"op":"peek","policy":"p","key":"a"}]}`, jsonType, reader)
+		wantResponse(t, r, http.StatusOK, `"code":"forbidden"`, `"key":"a","limit":5,"remaining":5`)
+	}
 }
