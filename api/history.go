@@ -32,6 +32,8 @@ type PolicyRevision struct {
 	Set        int     `json:"set,omitempty"`         // number of overrides that a bulk edit created or replaced
 	Removed    int     `json:"removed,omitempty"`     // number of overrides that a bulk edit removed
 	Expired    int     `json:"expired,omitempty"`     // number of overrides that expired
+
+	Limits []Limit `json:"limits,omitempty"` // the new override's custom limits; only with include=limits
 }
 
 // RevisionList is the response to GET /v1/policies/{name}/revisions, newest first.

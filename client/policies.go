@@ -64,7 +64,9 @@ func (c *Client) PurgePolicy(ctx context.Context, name string, opts ...PolicyOpt
 
 // Revisions returns the latest changes to a policy and its overrides, newest first.
 func (c *Client) Revisions(ctx context.Context, name string) (api.RevisionList, error) {
-	return sendAndDecode[api.RevisionList](ctx, c, policyRequest(http.MethodGet, name, "/revisions"))
+	req := policyRequest(http.MethodGet, name, "/revisions")
+	req.Query.Set("include", "limits")
+	return sendAndDecode[api.RevisionList](ctx, c, req)
 }
 
 // Revert restores a policy as it was at an earlier revision. This creates a new revision.

@@ -88,9 +88,16 @@ func (h *Handler) getRevisions(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	return respondIfChanged(w, r, p.Doc.Revision, api.RevisionList{
-		Policy: p.Doc.Name, Revision: p.Doc.Revision, Revisions: p.Revisions(),
-	})
+	list := api.RevisionList{Policy: p.Doc.Name, Revision: p.Doc.Revision, Revisions: p.Revisions()}
+	if r.query.choice("include", "limits") == "" { // generated clients reject unknown fields
+		for i := range list.Revisions {
+			list.Revisions[i].Limits = nil
+		}
+	}
+	if r.query.err != nil {
+		return r.query.err
+	}
+	return respondIfChanged(w, r, p.Doc.Revision, list)
 }
 
 // maxPage is the maximum number of policies or overrides in a page.

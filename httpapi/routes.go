@@ -89,7 +89,7 @@ var boundedRoutes = []Route{
 		serveEdit((*Handler).editOverrides)),
 	route("override-delete", "DELETE /v1/policies/{name}/overrides?key&network&action&reason&force", write, namespaced,
 		serveEdit((*Handler).deleteOverride)),
-	route("policy-revisions", "GET /v1/policies/{name}/revisions", read, namespaced, (*Handler).getRevisions),
+	route("policy-revisions", "GET /v1/policies/{name}/revisions?include", read, namespaced, (*Handler).getRevisions),
 	route("policy-revert", "POST /v1/policies/{name}/revert?reason&force", write, namespaced,
 		serveEdit((*Handler).revertPolicy)),
 	route("policy-get", "GET /v1/policies/{name}", read, namespaced, (*Handler).getPolicy),

@@ -197,6 +197,9 @@ func (cmd *EditOverrides) historyEntry(v *View, now uint64, set, removed []*over
 		} else if formats.Layers.In(v.Format) {
 			r.Action = set[0].action()
 		}
+		if formats.LimitsInHistory.In(v.Format) {
+			r.Limits = written.terms.document().Limits
+		}
 	default:
 		id := removed[0].id()
 		r.Change, r.Override, r.Network = removalOf(id), id.Key, id.Network

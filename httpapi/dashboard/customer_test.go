@@ -229,6 +229,7 @@ func TestPagesFollowAnOverridesExpiry(t *testing.T) {
 
 	store.Advance(25 * time.Hour)
 	wantInOrder(t, text(key), "the limit month is used up", "Now plan max for all keys", "150 used")
-	wantWithout(t, text(key), "Remove override", "will end", "200 per")
-	wantInOrder(t, text(policy), "an override or a ban expired", "{acme}k1 was set.")
+	wantWithout(t, text(key), "Remove override", "will end")
+	wantInOrder(t, text(key), "was set to", "200 per calendar month")
+	wantInOrder(t, text(policy), "an override or a ban expired", "{acme}k1 was set to", "200 per calendar month")
 }

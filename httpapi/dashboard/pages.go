@@ -8,12 +8,10 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/policy/describe"
-	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/observe/health"
 )
 
@@ -65,7 +63,6 @@ func policyPage(req *pageRequest) (any, error) {
 		Overrides api.OverrideList
 		Bans      api.OverrideList
 		History   api.RevisionList
-		LimitsSet map[uint64][]api.Limit // by the revisions in History
 		Top       api.Top
 		Fallbacks []fallbackGroup
 	}
@@ -74,7 +71,7 @@ func policyPage(req *pageRequest) (any, error) {
 		req.get("/v1/policies/"+name, &data.Policy),
 		req.get("/v1/policies/"+name+"/overrides?limit=20", &data.Overrides),
 		req.get("/v1/policies/"+name+"/overrides?limit=20&after="+url.QueryEscape(beforeBans), &data.Bans),
-		req.get("/v1/policies/"+name+"/revisions", &data.History),
+		req.get("/v1/policies/"+name+"/revisions?include=limits", &data.History),
 		data.Charts.load(req, "policy="+url.QueryEscape(name)),
 		req.get(fmt.Sprintf("/v1/top?by=taken&n=%d&policy=%s", maxRows, url.QueryEscape(name)), &data.Top),
 		req.loadStatus(),
@@ -82,11 +79,6 @@ func policyPage(req *pageRequest) (any, error) {
 	req.Status.measureOutage(data.Charts.traffic)
 	data.Fallbacks = req.Status.group(data.Policy)
 	data.History.Revisions = data.History.Revisions[:min(maxRows, len(data.History.Revisions))]
-	hurried, cancel := req.within(time.Second) // an outage mustn't delay the status
-	defer cancel()
-	data.LimitsSet = overrides.LimitsSetBy(data.History.Revisions, func(key string) (api.Explanation, error) {
-		return explainKey(hurried, name, key)
-	})
 	return data, err
 }
 

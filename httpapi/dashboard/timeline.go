@@ -54,7 +54,7 @@ func (b *bucket) loadChanges(req *pageRequest) {
 		return
 	}
 	var list api.RevisionList
-	if err := req.get("/v1/policies/"+b.Name+"/revisions", &list); err != nil {
+	if err := req.get("/v1/policies/"+b.Name+"/revisions?include=limits", &list); err != nil {
 		b.ChangesProblem = api.AsProblem(err)
 	}
 	b.changes = list.Revisions

@@ -195,6 +195,8 @@ const (
 const (
 	// FileOverrides: custom limits, an allow and a deny can be from a file, as plans and bans can.
 	FileOverrides Rule = 10
+	// LimitsInHistory: a policy's history has the custom limits that a change of one override has set.
+	LimitsInHistory Rule = 10
 )
 
 // In reports whether a format has the rule.

@@ -230,24 +230,20 @@ func newHistory(a *cli.App) *cobra.Command {
 				return err
 			}
 			return a.Print(list, func(w io.Writer) {
-				limits := overrides.LimitsSetBy(list.Revisions, func(key string) (api.Explanation, error) {
-					return c.Explain(ctx, args[0], key, 1)
-				})
 				cli.WriteRow(w, "REVISION", "AT", "AUTHOR", "CHANGE", "REASON")
 				for _, r := range list.Revisions {
-					cli.WriteRow(w, r.Revision, r.At, r.Author, changeText(&r, limits[r.Revision]), r.Reason)
+					cli.WriteRow(w, r.Revision, r.At, r.Author, changeText(&r), r.Reason)
 				}
 			})
 		}),
 	}
 }
 
-// changeText describes a change. limits are the custom limits that it has set, if they are known.
-func changeText(r *api.PolicyRevision, limits []api.Limit) string {
+func changeText(r *api.PolicyRevision) string {
 	id := api.OverrideID{Key: r.Override, Network: r.Network}
 	switch {
-	case limits != nil:
-		return fmt.Sprintf("%s: %s, %s", r.Change, id, describe.Limits(limits))
+	case r.Limits != nil:
+		return fmt.Sprintf("%s: %s, %s", r.Change, id, describe.Limits(r.Limits))
 	case r.RevertedTo > 0:
 		return fmt.Sprintf("%s to %d: %s", r.Change, r.RevertedTo, policySummary(r.Document))
 	case r.Document != nil:
