@@ -54,7 +54,8 @@ function connect(t, nodes, options) {
 }
 
 const fakeNodes = (t, ...behaviors) => Promise.all(behaviors.map((behavior) => fakeNode(t, behavior)));
-const takesOf = (...nodes) => nodes.flatMap((node) => node.calls).flatMap((call) => call.requests ?? []);
+const itemsOf = (nodes) => nodes.flatMap((node) => node.calls).flatMap((call) => call.requests ?? []);
+const takesOf = (...nodes) => itemsOf(nodes).filter((item) => !item.op);
 const callCounts = (nodes) => nodes.map((node) => node.calls.length);
 
 for (const ready of [true, false]) {

@@ -4,7 +4,6 @@ import { Clock } from "./clock.js";
 import { type Attempt, type ConnectionOptions, Endpoint } from "./endpoint.js";
 import { Health } from "./health.js";
 import { Leaders, type Target } from "./leaders.js";
-import { ConnectionQueue } from "./queue.js";
 import { enoughAttempts, tlsMistake } from "./tls.js";
 import { SLOW_MEMORY_MS, Watch } from "./watch.js";
 
@@ -30,16 +29,6 @@ export type Repeat = "read-only" | "idempotent" | "disposable" | "unsafe";
 /** Makes one attempt. `deadline` is a time of the cluster's {@link Clock}, and `sendBy` is {@link Attempt.sendBy}. */
 type Try<T> = (deadline: number, sendBy: number, tries: number) => Promise<T>;
 
-interface CallOptions {
-  method?: string;
-  withinMs?: number;
-  headers?: Attempt["headers"];
-  passes?: Attempt["passes"];
-  onWarnings?: Attempt["onWarnings"];
-}
-
-export type Caller = Pick<Cluster, "call">;
-
 /** Sends requests to the endpoint that its {@link Watch} chooses, and retries. */
 export class Cluster {
   readonly clock: Clock;
@@ -47,27 +36,16 @@ export class Cluster {
   readonly timeoutMs: number;
   readonly #endpoints: Endpoint[];
   readonly #watch: Watch;
-  readonly #queue: ConnectionQueue;
   readonly leaders: Leaders;
   #slowUntil = -Infinity; // a time of `performance.now()`
 
   constructor(urls: readonly string[], timeoutMs: number, options: ConnectionOptions) {
     this.clock = new Clock(Math.min(timeoutMs, ATTEMPT_MS));
-    this.#queue = new ConnectionQueue(this.clock, () => this.#usable()?.hasRoom ?? true);
-    this.#endpoints = urls.map((url) => new Endpoint(url, options, this.clock, this.#queue));
+    this.#endpoints = urls.map((url) => new Endpoint(url, options, this.clock));
     this.#watch = new Watch(this.#endpoints, this.clock);
     this.leaders = new Leaders(this.#endpoints);
     this.health = new Health(this.#endpoints, this.clock);
     this.timeoutMs = timeoutMs;
-  }
-
-  /** Sends a request, with retries. */
-  call<T>(path: string, body: string, repeat: Repeat, options: CallOptions = {}): Promise<T> {
-    const { method, headers, passes, onWarnings } = options;
-    const request = { method, headers, passes, onWarnings, path, body, unsafe: repeat === "unsafe" };
-    const attempt: Try<T> = (deadline, sendBy, tries) =>
-      this.post({ ...request, timeoutMs: this.attemptMs(deadline), sendBy, tries });
-    return this.retry(repeat, attempt, options.withinMs, body);
   }
 
   /**
@@ -96,15 +74,12 @@ export class Cluster {
     try {
       const answer = await endpoint.post<T>(attempt, shouldLeave);
       watch.answered(endpoint, start);
-      this.health.answered();
-      this.#queue.answered();
+      if (!hasOnlyErrors(answer)) this.health.answered();
       if (isLate()) watch.answeredLate();
       return answer;
     } catch (error) {
       if (!(error instanceof RlstoreError)) throw error;
       if (error.retryable) this.leaders.forget(endpoint);
-      if (isOutage(error) || isUnanswered(error)) this.#queue.failed();
-      else this.#queue.answered();
       if (isUnanswered(error)) {
         watch.failed(endpoint);
         // The next attempt will be long, and a firewall may have forgotten the other nodes' connections too.
@@ -128,13 +103,12 @@ export class Cluster {
   /**
    * Repeats `attempt` until it succeeds, fails for good, or the time is up. `withinMs` can shorten that time. Like the
    * life of a request id, it also passes while the event loop is blocked. In an outage, there is only one attempt.
-   * With `queuedBody`, each attempt waits in the {@link ConnectionQueue}. Other callers must bound their own requests.
    */
-  async retry<T>(repeat: Repeat, attempt: Try<T>, withinMs: number = Infinity, queuedBody?: string): Promise<T> {
+  async retry<T>(repeat: Repeat, attempt: Try<T>, withinMs: number = Infinity): Promise<T> {
     this.clock.acquire();
     const start = performance.now();
     const idLifeMs = repeat === "disposable" ? DISPOSABLE_TIMEOUT_MS : MAX_TIMEOUT_MS;
-    let deadline = this.clock.now(start) + Math.min(this.timeoutMs, withinMs, idLifeMs);
+    const deadline = this.clock.now(start) + Math.min(this.timeoutMs, withinMs, idLifeMs);
     let sendBy = start + withinMs;
     let unknown = false; // once an attempt may have been applied, no later rejection can rule that out
     let overQuota: RlstoreError | undefined; // a later timeout must not hide it, or the take could fail open
@@ -143,11 +117,7 @@ export class Cluster {
       for (let failures = 1; ; failures++) {
         const began = this.clock.now();
         try {
-          if (queuedBody === undefined) return await attempt(deadline, sendBy, failures - 1);
-          return await this.#queue.run(queuedBody, deadline, sendBy, (extended) => {
-            deadline = extended;
-            return attempt(deadline, sendBy, failures - 1);
-          });
+          return await attempt(deadline, sendBy, failures - 1);
         } catch (failure) {
           if (!(failure instanceof RlstoreError)) throw failure;
           unknown ||= failure.outcome === "unknown" && repeat !== "read-only";
@@ -188,15 +158,11 @@ export class Cluster {
    * answers probes is worth asking.
    */
   choose(target?: Target): Endpoint {
-    const endpoint = this.#usable(target);
+    if (!this.health.isOut) return (target && this.leaders.find(target)) || this.#watch.current;
+    const endpoint = this.startingWith().find((each) => this.health.answering.has(each));
     if (endpoint) return endpoint;
     const message = "no node answers, so the call was not sent; the client keeps looking for one";
     throw new NotAppliedError("unavailable", message, { retryable: true });
-  }
-
-  #usable(target?: Target): Endpoint | undefined {
-    if (!this.health.isOut) return (target && this.leaders.find(target)) || this.#watch.current;
-    return this.startingWith().find((each) => this.health.answering.has(each));
   }
 
   /** Returns the pause after an attempt from the time `began`. However long, it leaves time for a last attempt. */
@@ -213,6 +179,11 @@ export class Cluster {
     if (this.clock.now() - start > SLOW_MS) this.health.suspect();
     return this.#watch.shouldLeave(endpoint, start, tries);
   }
+}
+
+/** A batch has status 200 even if all its calls fail, which must not end an outage. */
+function hasOnlyErrors(answer: unknown): boolean {
+  return (answer as { results?: object[] } | undefined)?.results?.every((result) => "error" in result) ?? false;
 }
 
 function isUnanswered(error: RlstoreError): boolean {

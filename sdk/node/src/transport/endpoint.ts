@@ -6,7 +6,6 @@ import { fromProblem, NotAppliedError, OutcomeUnknownError, type Problem, type R
 import { after, performance } from "../timers.js";
 import type { Clock } from "./clock.js";
 import { Lookup } from "./lookup.js";
-import type { ConnectionQueue } from "./queue.js";
 import { adviceFor, Failures, isPlainText, isTlsError } from "./tls.js";
 
 export interface ConnectionOptions {
@@ -51,8 +50,6 @@ interface Answer {
 const NODE_SHARE = 0.8;
 const WATCH_INTERVAL_MS = 15;
 const PING_TIMEOUT_MS = 1000; // like that of an attempt
-// Each costs the event loop milliseconds. Open connections have no bound, because a distant client needs many.
-const MAX_HANDSHAKES = 16;
 
 /** The connections to one address. Idle ones don't keep the process alive. */
 export class Endpoint {
@@ -65,15 +62,12 @@ export class Endpoint {
   readonly #lookup = new Lookup((address, signal) => this.#ping(address, signal));
   readonly #answeredAt = new WeakMap<object, number>(); // by socket, on the clock
   #staleUntil = -Infinity; // a connection whose last answer isn't newer gets no more requests
-  readonly #queue: ConnectionQueue;
-  readonly #handshakes = new Set<object>(); // in progress, including those that still connect
   #hasAnswered = false; // so its scheme is right
   readonly #routes = new Set<string>(); // on which a node has answered
   #isEmptyGateway = false; // one of them has got a plain 404 since the last answer of a node
   readonly #headers: OutgoingHttpHeaders = { "Content-Type": "application/json" };
 
-  /** It wakes the `queue` whenever {@link hasRoom} may have become true. */
-  constructor(endpoint: string, { token, ca, plainToken }: ConnectionOptions, clock: Clock, queue: ConnectionQueue) {
+  constructor(endpoint: string, { token, ca, plainToken }: ConnectionOptions, clock: Clock) {
     if (!/^https?:\/\//.test(endpoint)) throw new TypeError("an endpoint must be a URL such as http://127.0.0.1:8101");
     this.#url = new URL(endpoint);
     this.#clock = clock;
@@ -81,19 +75,12 @@ export class Endpoint {
     this.#trust = ca ? { ca, allowPartialTrustChain: true } : {}; // ignored before Node.js 20.18 and 22.9
     const pool = { keepAlive: true, timeout: 30_000 }; // drop idle connections before a node or a NAT does
     this.#agent = this.#secure ? new https.Agent({ ...pool, ...this.#trust }) : new http.Agent(pool);
-    this.#queue = queue;
-    this.#agent.on("free", () => queue.wake());
     if (!token) return;
     if (!/^[ -~]+$/.test(token.trim())) throw new TypeError("the token must be printable ASCII");
     if (!this.#secure && !plainToken && !/^(localhost|127(\.\d+){3}|\[::1\])$/.test(this.#url.hostname)) {
       throw new TypeError(`the token would reach ${this.#url.origin} unencrypted; use https, or set plainToken`);
     }
     this.#headers.Authorization = `Bearer ${token.trim()}`;
-  }
-
-  /** Whether a request would find an idle connection, or could open one without too many handshakes in progress. */
-  get hasRoom(): boolean {
-    return this.#handshakes.size < MAX_HANDSHAKES || Object.values(this.#agent.freeSockets).flat().length > 0;
   }
 
   /** Sends a request once, and returns the JSON of its answer. While it waits, it keeps asking `shouldLeave`. */
@@ -151,15 +138,6 @@ export class Endpoint {
     });
   }
 
-  /** Returns a function that ends it. Only its first call counts. */
-  #beginHandshake(): () => void {
-    const handshake = {};
-    this.#handshakes.add(handshake);
-    return () => {
-      if (this.#handshakes.delete(handshake)) this.#queue.wake();
-    };
-  }
-
   #nodeAnswered(attempt: Attempt): void {
     this.#routes.add(routeOf(attempt));
     this.#isEmptyGateway = false;
@@ -196,7 +174,6 @@ export class Endpoint {
         headers: { ...this.#headers, ...headers, ...nodeTimeout },
         signal,
       });
-      const endHandshake = this.#secure && !request.reusedSocket ? this.#beginHandshake() : undefined;
       const expire = () => request.destroy(new Error(`no answer within ${timeoutMs} ms`));
       const stopExpiry = this.#clock.after(timeoutMs, expire);
       let phase: "connecting" | "handshake" | "sent" = "connecting";
@@ -212,7 +189,6 @@ export class Endpoint {
       };
       const fail = (cause: NodeJS.ErrnoException) => {
         stopTimers();
-        endHandshake?.();
         const isFallback = this.#hasAnswered && isPlainText(cause.message); // a load balancer's error page
         const badTls = !isFallback && isTlsError(cause, phase === "handshake");
         if (badTls || isFallback) this.#lookup.rotate();
@@ -226,7 +202,6 @@ export class Endpoint {
       };
       request.on("error", fail);
       const send = () => {
-        endHandshake?.();
         const late = performance.now() > sendBy;
         phase = late ? "connecting" : "sent";
         if (late) request.destroy(new Error("the request was not sent before its deadline"));
@@ -238,7 +213,6 @@ export class Endpoint {
         if (!socket.connecting || !isOurs()) send();
         else if (!this.#secure) socket.once("connect", send);
         else socket.once("connect", () => (phase = "handshake")).once("secureConnect", send);
-        if (endHandshake) socket.once("secureConnect", () => this.#queue.connected());
       });
       request.on("response", (response) => {
         response.on("error", fail);

@@ -2,8 +2,8 @@ import { OutcomeUnknownError, type RlstoreError } from "../errors.js";
 import { after, afterThisIteration, type Cancel, performance } from "../timers.js";
 import type { Decision } from "../types/decision.js";
 import type { Budget, Costs } from "../types/request.js";
+import type { Batchers } from "./batcher.js";
 import type { Cleanup } from "./cleanup.js";
-import type { Caller } from "./cluster.js";
 import { type Ending, finalError, type Retries } from "./retries.js";
 
 export const DEFAULT_TTL_MS = 30_000;
@@ -43,7 +43,7 @@ export interface Reservation extends Permit {
 
 /** A reservation or permit in the cluster, which is renewed until it ends. */
 export class Hold {
-  readonly #cluster: Caller;
+  readonly #batchers: Batchers;
   readonly #retries: Retries;
   readonly #cleanup: Cleanup;
   readonly #owner: Budget;
@@ -55,11 +55,13 @@ export class Hold {
   #renewedAt = 0; // a time of `performance.now()`
   #ended = false;
   #ending?: Ending; // the latest commit or cancel
+  /** Called after a release, even a failed one, which may have been applied. */
+  onReleased?: () => void;
 
   constructor(
-    cluster: Caller, retries: Retries, cleanup: Cleanup, owner: Budget, path: string | undefined, ttlMs: number,
+    batchers: Batchers, retries: Retries, cleanup: Cleanup, owner: Budget, path: string | undefined, ttlMs: number,
   ) {
-    this.#cluster = cluster;
+    this.#batchers = batchers;
     this.#retries = retries;
     this.#cleanup = cleanup;
     this.#owner = owner;
@@ -109,10 +111,14 @@ export class Hold {
 
   async release(): Promise<void> {
     this.stop();
-    await this.#call("release", "").catch((error: RlstoreError) => {
-      if (error.retryable) this.#cleanup.add(`${this.#path}/release`, "", { key: this.#owner.key });
+    try {
+      await this.#call("release", "");
+    } catch (error) {
+      if ((error as RlstoreError).retryable) this.#cleanup.add(`${this.#path}/release`, "", { key: this.#owner.key });
       throw error;
-    });
+    } finally {
+      this.onReleased?.();
+    }
   }
 
   /** Renews one last time, so that it expires after a whole TTL. If that fails, it only expires a little sooner. */
@@ -190,6 +196,6 @@ export class Hold {
   }
 
   async #call<T>(action: string, body: string): Promise<T | undefined> {
-    if (this.#path !== undefined) return this.#cluster.call<T>(`${this.#path}/${action}`, body, "idempotent");
+    if (this.#path !== undefined) return this.#batchers.call<T>(`${this.#path}/${action}`, body, "idempotent");
   }
 }

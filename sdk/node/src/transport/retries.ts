@@ -1,6 +1,6 @@
 import { NotAppliedError, OutcomeUnknownError, type RlstoreError } from "../errors.js";
 import { after, type Cancel, performance } from "../timers.js";
-import type { Caller } from "./cluster.js";
+import type { Batchers } from "./batcher.js";
 
 const PAUSE_MS = 500; // between rounds
 const ROUND_MS = 1000; // a round keeps the process alive, so it is short
@@ -30,15 +30,15 @@ export function finalError({ what, unknown }: Ending, cause: RlstoreError): Rlst
  * All share one pause, in which the process may exit.
  */
 export class Retries {
-  readonly #cluster: Caller;
+  readonly #batchers: Batchers;
   readonly #onError: (error: RlstoreError) => void;
   readonly #pending = new Map<Ending, RlstoreError>(); // with the latest error
   #cancelPause?: Cancel; // set until its round has ended
   #round?: Promise<unknown>;
   #closed = false;
 
-  constructor(cluster: Caller, onError: (error: RlstoreError) => void) {
-    this.#cluster = cluster;
+  constructor(batchers: Batchers, onError: (error: RlstoreError) => void) {
+    this.#batchers = batchers;
     this.#onError = onError;
   }
 
@@ -79,7 +79,7 @@ export class Retries {
   }
 
   async #try(ending: Ending): Promise<void> {
-    const call = this.#cluster.call(ending.path, ending.body, "idempotent", { withinMs: ROUND_MS });
+    const call = this.#batchers.call(ending.path, ending.body, "idempotent", { withinMs: ROUND_MS });
     const error = await call.then(() => undefined, (error: RlstoreError) => error);
     const wanted = this.remove(ending);
     if (!wanted || !error) return;

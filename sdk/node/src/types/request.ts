@@ -114,8 +114,19 @@ export function encode(policy: string, key: string, options: ChargeOptions, ttlM
   check(ttlMs === undefined || isCount(ttlMs, 1), "ttlMs must be a whole number from 1 to 86400000");
   const ttl = ttlMs && `${ttlMs}ms`;
   const body = { policy, key, cost, costs, anonymous, also: budgetsOf(also), request_id: requestId || undefined, ttl };
-  const json = withField(JSON.stringify(body), "priority", priority);
-  check(Buffer.byteLength(json) <= MAX_REQUEST_BYTES, "the request is too long; check its key and costs");
+  return checkSize(withField(JSON.stringify(body), "priority", priority));
+}
+
+/** Like {@link encode}, for a refund. */
+export function encodeRefund(policy: string, key: string, options: RefundOptions): string {
+  const { receipt } = options;
+  const isReceipt = typeof receipt === "string" && receipt !== "" && receipt.isWellFormed();
+  check(receipt === undefined || isReceipt, "receipt must be non-empty text");
+  return checkSize(withField(encode(policy, key, options), "receipt", receipt));
+}
+
+function checkSize(json: string): string {
+  check(Buffer.byteLength(json) <= MAX_REQUEST_BYTES, "the request is too long; check its key, costs and receipt");
   return json;
 }
 
@@ -137,18 +148,16 @@ export function withField(json: string, name: string, value: string | number | b
   return value ? `${json.slice(0, -1)},"${name}":${JSON.stringify(value)}}` : json;
 }
 
-export const NO_KEY = "";
-
-/** Returns the key in a request's body, or {@link NO_KEY}. */
+/** Returns the key in a request's body, or "" if it has none. */
 export function keyIn(json: string): string {
-  return (JSON.parse(json || "{}") as Partial<Budget>).key ?? NO_KEY;
+  return (JSON.parse(json || "{}") as Partial<Budget>).key ?? "";
 }
 
 /** Returns the body that commits a reservation. */
 export function encodeCommit(cost: number | Costs): string {
   if (typeof cost !== "object") checkCount("the real cost", cost, 0);
   else check(isCosts(cost), "the real cost must be a whole number from 0 to 2^53-1, or one per limit");
-  return JSON.stringify(typeof cost === "number" ? { cost } : { costs: cost });
+  return checkSize(JSON.stringify(typeof cost === "number" ? { cost } : { costs: cost }));
 }
 
 /** Rejects a call before it is sent, unless `ok`. */
