@@ -134,6 +134,50 @@ test("a reservation keeps asking often, however far off the refill is", async ()
   assert.ok(await line.awaitAsk(call) > 0);
 });
 
+/** Denies a permit for `ms` on a mocked clock, and returns the times at which it was requested. */
+async function pollTimes(t, ms, maxWaitMs, buckets = ["one k"]) {
+  let now = 1000;
+  const clock = t.mock.method(performance, "now", () => now);
+  const line = new Line(buckets);
+  const call = new Waiter({ cost: 1, costs: {}, isPermit: true }, maxWaitMs, () => true);
+  call.nap = async (until) => (now = until);
+  line.join(call);
+  const times = [];
+  while (await line.awaitAsk(call) > 0 && now < 1000 + ms) {
+    times.push(now - 1000);
+    line.poll(call, DAY);
+  }
+  clock.mock.restore();
+  return times;
+}
+
+test("a waiting permit backs off to a second, and asks again just before its time is up", async (t) => {
+  const times = await pollTimes(t, 8000, 8000);
+  assert.ok(times.length <= 16, `${times.length} requests`);
+  const mayPause = (waitedMs) => Math.min(Math.max(waitedMs, 50) * 1.125, 1000);
+  assert.ok(times.slice(1).every((time, i) => time - times[i] <= mayPause(times[i])), String(times));
+  assert.ok(times.at(-1) > 7940, String(times));
+  assert.ok((await pollTimes(t, 8000, DAY, ["one k", "team k"])).length > 100, "with also, it doesn't back off");
+});
+
+test("a release in this process wakes a waiting permit, whoever held it", async (t) => {
+  await node.send("PUT", "/v1/policies/team", { limits: [{ rate: 1000, per: "1s" }] });
+  const nap = t.mock.method(Waiter.prototype, "nap", function () { // it never polls
+    return new Promise((resolve) => (this.wake = resolve));
+  });
+  for (const options of [{}, { also: [{ policy: "team", key: "{e}" }] }]) {
+    const { hold } = await client.internal.acquire("one", "{e}", options); // as middleware does
+    const stop = new AbortController();
+    t.after(() => stop.abort());
+    nap.mock.resetCalls();
+    let isGranted = false;
+    client.withPermit("one", "{e}", { maxWaitMs: DAY, signal: stop.signal }, () => {}).then(() => (isGranted = true));
+    await eventually(() => assert.ok(nap.mock.callCount() > 0));
+    await hold.release();
+    await eventually(() => assert.ok(isGranted));
+  }
+});
+
 test("a line without a pace fails open once the calls from before the outage have left", async () => {
   const line = new Line([]);
   const [old, later] = [1, 2].map(() => new Waiter({ cost: 1, costs: {}, terms: "t" }, DAY, () => true));

@@ -15,12 +15,14 @@ const RAREST_CHECK_MS = 30_000;
 const LATENESS_MS = 25; // how late a call may always start
 const ROUNDING_MS = 2; // how far apart two answers can put the same moment
 const POLL_MS = 50; // how often a call without a turn asks
+const RAREST_POLL_MS = 875; // for a permit; with jitter, it stays below a second
 const OUTAGE_POLL_MS = LOOKAHEAD_MS / 4;
-const HOLDS_AT_ONCE = 30; // each needs a connection, so a whole backlog would time out
+const HOLDS_AT_ONCE = 30; // a whole backlog could time out
 
 /** What a call asks for. Takes with the same `terms` can exchange their turns. A reservation or permit has none. */
 export interface Wish extends Price {
   terms?: string;
+  isPermit?: boolean;
 }
 
 /** Returns undefined if the cluster doesn't answer. */
@@ -95,6 +97,8 @@ export class Line {
   #isInOutage = false;
   #beforeOutage = 0; // the number of the last call that had joined when the first request of the outage was sent
   #pollAt = 0;
+  #stuckSince?: number; // when a permit was first denied since the last grant
+  #backoffUntil = 0; // a call for a permit polls earlier only just before its time is up
   #checkedAt = 0; // for a pause
 
   constructor(buckets: string[]) {
@@ -138,11 +142,16 @@ export class Line {
 
   /** Returns a denied call to the queue. */
   poll(me: Waiter, retryAfterMs: number): void {
-    const waitMs = Math.min(Math.max(retryAfterMs, 1), POLL_MS);
+    const jitter = 1 + Math.random() / 8; // or the fastest process would always win
+    const nextPoll = (atMostMs: number) => me.sent + Math.max(Math.min(retryAfterMs, atMostMs), 1) * jitter;
     this.#isInOutage = false;
     this.#hasWaited = true;
     this.#forecast.gates = undefined;
-    this.#putBack(me, me.sent + waitMs * (1 + Math.random() / 8)); // or the fastest process would always win
+    this.#putBack(me, nextPoll(POLL_MS));
+    // With `also`, this client may release the permit under another name, which doesn't wake the line.
+    if (!me.wish.isPermit || this.buckets.length > 1) return;
+    this.#stuckSince ??= me.sent;
+    this.#backoffUntil = nextPoll(Math.min(me.sent - this.#stuckSince, RAREST_POLL_MS));
   }
 
   /** Does the same after a request that was not applied, if the line has had to wait. It reports whether it has. */
@@ -182,6 +191,8 @@ export class Line {
     if (me.mustReturn) return holdsTurn;
     this.#detach(me);
     this.#isInOutage = false;
+    this.#stuckSince = undefined;
+    this.#backoffUntil = 0;
     this.#pace.learn(me.wish, forecast);
     if (me.sent >= this.#forecast.sent) this.#forecast = forecast;
     if (!holdsTurn) return false;
@@ -290,7 +301,9 @@ export class Line {
     const hasRoom = me.wish.terms ? this.#forecast.hasRoom(me.wish, asking + 1) : this.#forecast.gates?.length === 0;
     if (asking > 0 && !hasRoom) return Infinity;
     const lastTurn = this.#vacancies > 0 ? 0 : this.#holders.at(-1)?.turn.at ?? 0;
-    return Math.max(this.#hasNews ? 0 : this.#pollAt, lastTurn - LOOKAHEAD_MS);
+    const backoffUntil = me.wish.isPermit ? Math.min(this.#backoffUntil, me.end - POLL_MS) : 0;
+    const pollAt = this.#hasNews ? 0 : Math.max(this.#pollAt, backoffUntil);
+    return Math.max(pollAt, lastTurn - LOOKAHEAD_MS);
   }
 
   /** A turn is early if another call has abandoned it. Then it goes to those that have waited longer for the same. */

@@ -4,10 +4,10 @@ import { performance } from "../timers.js";
 import { type Decision, type State, toDecision, type WireDecision, wireOf, type WireState } from "../types/decision.js";
 import { bucketName, type Budget, type CostOptions, type WaitOptions } from "../types/request.js";
 import { hasFailedOpen, isRefusedFor, lateGatesOf, mayPassIn, staysLate, waitMsOf } from "./gates.js";
-import { Line, Waiter } from "./line.js";
+import { Line, Waiter, type Wish } from "./line.js";
 
 const HELD_EVERY_MS = 1000; // how often a reservation that depends on others asks what they hold
-const MAX_REFUNDS = 32; // in flight; each needs a connection, and the sleepers of many keys may wake at once
+const MAX_REFUNDS = 32; // in flight; the sleepers of many keys may wake at once
 
 /** A call that may wait, with options that have been checked. */
 export interface Wait extends Budget, CostOptions, WaitOptions {
@@ -55,7 +55,7 @@ export class Waiting {
     const { cost, costs, requestId, headers, maxWaitMs, signal } = call;
     const terms = JSON.stringify([cost, costs, requestId, headers]);
     const inTurn = (line: Line, me: Waiter) => this.#takeInTurn(line, me, steps, call);
-    const decision = await (maxWaitMs > 0 ? this.#inLine(call, terms, inTurn) : steps.ask(0, false));
+    const decision = await (maxWaitMs > 0 ? this.#inLine(call, { terms }, inTurn) : steps.ask(0, false));
     if (signal?.aborted && decision.allowed) await this.#refund(() => steps.giveBack(decision));
     signal?.throwIfAborted();
     steps.keep();
@@ -115,7 +115,7 @@ export class Waiting {
     peekHeld: (afterMs: number, withinMs: number) => Promise<WireState>,
   ): Promise<T> {
     if (call.maxWaitMs === 0) return ask(false);
-    return this.#inLine(call, undefined, async (line, me) => {
+    return this.#inLine(call, { isPermit }, async (line, me) => {
       let peekAt = 0;
       const isHopeless = async (denial: Decision, leftMs: number) => {
         if (isRefusedFor(denial, leftMs)) return true;
@@ -144,13 +144,13 @@ export class Waiting {
     });
   }
 
-  async #inLine<T>(call: Wait, terms: string | undefined, wait: (line: Line, me: Waiter) => Promise<T>): Promise<T> {
+  async #inLine<T>(call: Wait, kind: Partial<Wish>, wait: (line: Line, me: Waiter) => Promise<T>): Promise<T> {
     const { cost = 1, costs, priority, maxWaitMs, signal } = call;
     const buckets = bucketsOf(call);
     const name = lineName(buckets, priority);
     const line = this.#lines.get(name) ?? new Line(buckets);
     const isWanted = () => !this.#closed && !signal?.aborted;
-    const me = new Waiter({ cost, costs: { ...costs }, terms }, maxWaitMs, isWanted);
+    const me = new Waiter({ cost, costs: { ...costs }, ...kind }, maxWaitMs, isWanted);
     const stop = onAbort(signal, () => me.wake());
     this.#lines.set(name, line);
     line.join(me);
@@ -171,7 +171,11 @@ export class Waiting {
   /** Lets the first calls like this one ask at once, because a permit or some tokens are back. */
   freed(call: Budget & CostOptions): void {
     if (this.#lines.size === 0) return;
-    for (const priority of [true, false]) this.#lines.get(lineName(bucketsOf(call), priority))?.freed();
+    const all = bucketsOf(call);
+    const singles = all.length > 1 ? all.map((bucket) => [bucket]) : [];
+    for (const buckets of [all, ...singles]) {
+      for (const priority of [true, false]) this.#lines.get(lineName(buckets, priority))?.freed();
+    }
   }
 
   /** Ends all waits. */
