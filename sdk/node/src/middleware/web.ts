@@ -1,4 +1,5 @@
 // Middleware logic shared by all frameworks that use `Request` and `Response`.
+import type { ServerResponse } from "node:http";
 import { onAbort } from "../abort.js";
 import { after } from "../timers.js";
 import { DEFAULT_TTL_MS } from "../transport/hold.js";
@@ -8,7 +9,7 @@ import {
   type Getter, LEFT, Limiter, type MiddlewareOptions, type Rejection, requirePolicy, Stack, STACK,
 } from "./chain.js";
 import { type Charge, waitAtMost, type Store } from "./charge.js";
-import { setHeaders } from "./headers.js";
+import { type HeaderValues, setHeaders } from "./headers.js";
 import type { NodeRequest } from "./node-request.js";
 
 export interface WebOptions<Args extends unknown[]> extends MiddlewareOptions<Args> {
@@ -22,6 +23,7 @@ export interface WebOptions<Args extends unknown[]> extends MiddlewareOptions<Ar
 
 type Answer = Response | undefined; // a handler returns nothing after an upgrade in Bun, or to go on in Next.js
 type Handler = () => Answer | Promise<Answer>;
+type Preset<Args extends unknown[]> = (headers: HeaderValues, ...args: Args) => void;
 
 // After a hang-up, a body gets this much time and this many reads to end by itself. The reads empty its buffers.
 const GRACE_MS = 250;
@@ -31,39 +33,43 @@ const GRACE_READS = 8;
 export class Wrapper<Args extends [object, ...unknown[]]> {
   readonly #limiter: Limiter<Args>;
   readonly #onDenied: WebOptions<Args>["onDenied"];
+  readonly #preset?: Preset<Args>;
   readonly #serving = new WeakSet<Stack>();
   readonly #warn = warnOnce("websocket-permit");
 
-  constructor(client: Store, given: WebOptions<Args>) {
+  /** `preset` sets headers for the response that a handler is about to create, which saves copying that response. */
+  constructor(client: Store, given: WebOptions<Args>, preset?: Preset<Args>) {
     requirePolicy(given);
     const { address, ...options } = given;
     if (!options.key && !address) throw new TypeError("the middleware needs the option key or address");
     this.#limiter = new Limiter(client, options, address);
     this.#onDenied = options.onDenied;
+    this.#preset = preset;
   }
 
   async serve(request: Request, args: Args, handler: Handler): Promise<Answer> {
     const outer = Reflect.get(args[0], STACK) as Stack | undefined;
     // A wrapper isn't nested in itself. It meets its own stack if a test sends one `Request` twice.
     if (outer && !this.#serving.has(outer)) return this.#serve(outer, request, args, handler);
-    const { signal } = request; // Hono's server reports only the hang-ups that follow the first use of this
-    const stack = new Stack(() => signal?.aborted);
+    const stack = new Stack(watchHangUp(request, bindingsOf(args)?.outgoing));
     const original = await this.#serve(stack, request, args, handler).finally(() => Reflect.set(args[0], STACK, null));
     if (!canCopy(original)) return original;
     if (stack.beganLate && original.headers.get("Content-Type")?.startsWith("text/event-stream")) {
+      const { signal } = request;
       signal.dispatchEvent(new Event("abort")); // the handler and the server have missed it, so nobody would stop
       original.body?.cancel(signal.reason).catch(() => {});
       return this.#refuse(LEFT, args);
     }
-    const response = copyOf(original); // the headers of fetch() and redirect() are immutable
+    const missing = stack.headers.missingFrom(original.headers);
+    if (Object.keys(missing).length === 0) return original;
+    const response = copyOf(original); // it may be shared, and the headers of fetch() and redirect() are immutable
     const { headers } = response;
-    setHeaders(stack.headers.flush(), (name) => headers.get(name), (name, value) => headers.set(name, value));
+    setHeaders(missing, (name) => headers.get(name), (name, value) => headers.set(name, value));
     return response;
   }
 
   async #serve(stack: Stack, request: Request, args: Args, handler: Handler): Promise<Answer> {
-    const bindings = (Reflect.get(args[0], "env") ?? args[1]) as { incoming?: NodeRequest } | undefined;
-    const incoming = bindings?.incoming; // only with Hono's server for Node.js
+    const incoming = bindingsOf(args)?.incoming;
     const { charge, rejection } = await this.#limiter.decide(stack, args, incoming).catch((error: unknown) => {
       stack.refusedWith = 500;
       throw error;
@@ -81,12 +87,32 @@ export class Wrapper<Args extends [object, ...unknown[]]> {
     this.#serving.add(stack);
     Reflect.set(args[0], STACK, stack);
     stack.running.push(...stack.charges.splice(0));
+    this.#preset?.(stack.headers.flush(), ...args);
     return charge ? run(charge, stack, request, handler) : handler();
   }
 
   #refuse({ status, headers, body, denial }: Rejection, args: Args): Response | Promise<Response> {
     return denial && this.#onDenied ? this.#onDenied(denial, ...args) : new Response(body, { status, headers });
   }
+}
+
+/** Only Hono's server for Node.js provides these. */
+function bindingsOf(args: [object, ...unknown[]]) {
+  return (Reflect.get(args[0], "env") ?? args[1]) as { incoming?: NodeRequest; outgoing?: ServerResponse } | undefined;
+}
+
+/**
+ * Returns a function that reports whether the caller has hung up. Hono's server creates a request's signal on first
+ * use, which costs more than a take, and doesn't abort it for an earlier hang-up. The first use also starts to read the
+ * body, which a hang-up would discard, so only a request without a body can postpone it.
+ */
+function watchHangUp(request: Request, outgoing?: ServerResponse): () => boolean {
+  if (outgoing?.destroyed === false && ["GET", "HEAD"].includes(request.method)) {
+    outgoing.prependListener("close", () => void (outgoing.writableFinished || request.signal));
+    return () => outgoing.destroyed && request.signal.aborted;
+  }
+  const { signal } = request;
+  return () => signal?.aborted;
 }
 
 /** Runs the handler of a request that has been charged. */
@@ -108,8 +134,10 @@ async function run(charge: Charge, stack: Stack, request: Request, handler: Hand
     const lowest = stack.refusedWith === 500 ? 300 : 400; // an inner error may become a redirect, as to a login page
     const isRejection = stack.refusedWith !== undefined && (status >= lowest || status === stack.refusedWith);
     if (isRejection) await charge.giveBack();
-    const answered = !request.signal?.aborted && charge.answered(status);
-    await waitAtMost([Promise.all([answered, !streams && charge.release()])]);
+    if (charge.wantsStatus || charge.hasPermit) {
+      const answered = !stack.hasLeft() && charge.answered(status);
+      await waitAtMost([Promise.all([answered, !streams && charge.release()])]);
+    }
   }
 }
 

@@ -1,0 +1,56 @@
+// Hono's server builds a real Request or Response only on demand, and each costs more than a take.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { getRequestListener } from "@hono/node-server";
+import { Hono } from "hono";
+import { rateLimit } from "rlstore/hono";
+import { gate, serve } from "./serve.mjs";
+
+const HEADERS = { "RateLimit": '"default";r=1', "X-RateLimit-Limit": "2", "X-RateLimit-Remaining": "1" };
+const allow = async () => ({ allowed: true, headers: { ...HEADERS } });
+const limit = (policy, take = allow) => rateLimit({ take }, { policy, key: () => "k" });
+const start = (t, app) => serve(t, getRequestListener(app.fetch));
+
+test("an allowed request needs neither its signal nor a copy of its response", async (t) => {
+  let response;
+  const signal = t.mock.fn();
+  const outer = async (c, next) => {
+    Object.defineProperty(c.req.raw, "signal", { get: signal });
+    await next();
+    c.env.outgoing.setHeader("Same", String(c.res === response));
+  };
+  const app = await start(t, new Hono().use(outer, limit("a"), limit("b")).get("/", (c) => (response = c.json(1))));
+  const { headers } = await app.get();
+  assert.equal(headers.get("RateLimit"), '"default";r=1, "b/default";r=1');
+  assert.deepEqual([headers.get("Same"), signal.mock.callCount()], ["true", 0]);
+});
+
+test("the headers are sent once, however the response is made", async (t) => {
+  const shared = new Response(null, { status: 204 });
+  const theirs = { "RateLimit": '"theirs";r=9', "X-RateLimit-Limit": "20" };
+  const app = await start(t, new Hono()
+    .use(async (c, next) => {
+      if (c.req.path === "/earlier") c.header("RateLimit", theirs.RateLimit);
+      await next();
+      c.header("Late", "it copies the response");
+    }, limit("a"))
+    .get("/shared", () => shared)
+    .get("/replaced", (c) => c.text("ok", 200, theirs))
+    .get("/proxied", () => new Response("ok", { headers: theirs }))
+    .get("/*", (c) => c.text("ok")));
+  for (const path of ["/", "/shared", "/shared", "/earlier", "/replaced", "/proxied"]) {
+    const { headers } = await app.get({}, path);
+    const want = ["/", "/shared"].includes(path) ? HEADERS.RateLimit : `${theirs.RateLimit}, ${HEADERS.RateLimit}`;
+    assert.deepEqual([headers.get("RateLimit"), headers.get("X-RateLimit-Limit")], [want, "2"], path);
+  }
+});
+
+test("a handler's signal reports a hang-up during the take", async (t) => {
+  const [hasLeft, isAborted] = [gate(), gate()];
+  const handle = (c) => (isAborted.open(c.req.raw.signal.aborted), c.text("ok"));
+  const app = await start(t, new Hono().get("/", limit("a", () => hasLeft.then(allow)), handle));
+  const hangUp = await app.start();
+  await hangUp();
+  hasLeft.open();
+  assert.equal(await isAborted, true);
+});
