@@ -32,14 +32,11 @@ const [ca, cert, key] = ["ca/ca.crt", "n1/tls.crt", "n1/tls.key"].map((name) => 
 
 /** Starts a TLS proxy. Each handshake waits for what `beforeHandshake` returns, and each call for `beforeCall`. */
 async function startProxy(t, hooks = {}) {
-  const proxy = { connections: 0, mostCalls: 0, ...hooks };
-  let calls = 0;
+  const proxy = { connections: 0, ...hooks };
   const server = createServer({ cert, key }, async (request, response) => {
     try {
       const body = await text(request);
       if (request.url === "/readyz") return response.end();
-      proxy.mostCalls = Math.max(proxy.mostCalls, ++calls);
-      response.once("close", () => calls--);
       await proxy.beforeCall?.(body);
       const headers = { "Content-Type": "application/json" };
       const answer = await fetch(node.url + request.url, { method: "POST", headers, body });
@@ -76,21 +73,31 @@ async function visit(client, visitor) {
 const times = (count, call) => Promise.all(Array.from({ length: count }, call));
 const never = () => new Promise(() => {});
 
+/** Returns a function that reports the most requests in flight so far. Each needs a connection. */
+function watchRequests(t) {
+  const { post } = Cluster.prototype;
+  let inFlight = 0;
+  let most = 0;
+  t.mock.method(Cluster.prototype, "post", function (...args) {
+    most = Math.max(most, ++inFlight);
+    return post.apply(this, args).finally(() => inFlight--);
+  });
+  return () => most;
+}
+
 test("a flood of permits shares a few connections", async (t) => {
-  const proxy = await startProxy(t);
-  const client = connect(t, [proxy.url]);
-  t.mock.method(Cluster.prototype, "attemptMs", () => 30_000); // a timeout would cost a connection
+  const client = connect(t, [(await startProxy(t)).url]);
+  const most = watchRequests(t);
   const flooder = randomUUID();
   assert.deepEqual(new Set(await times(900, () => visit(client, flooder))), new Set(["store"]));
-  assert.ok(proxy.mostCalls <= 9, `${proxy.mostCalls} requests in flight`);
+  assert.ok(most() < MAX_IN_FLIGHT / 2, `${most()} requests in flight`);
 });
 
 test("a burst of calls that can't share a request doesn't open a connection each", async (t) => {
-  const proxy = await startProxy(t, { beforeCall: () => sleep(50) });
-  const client = connect(t, [proxy.url]);
-  t.mock.method(Cluster.prototype, "attemptMs", () => 30_000);
+  const client = connect(t, [(await startProxy(t)).url]);
+  const most = watchRequests(t);
   await times(100, () => client.pause("chat", randomUUID(), { durationMs: 1 }));
-  assert.ok(proxy.mostCalls <= MAX_IN_FLIGHT, `${proxy.mostCalls} requests in flight`);
+  assert.equal(most(), MAX_IN_FLIGHT);
 });
 
 test("permits that wait at the node hold up neither a release nor a take", async (t) => {
