@@ -5,6 +5,7 @@ import math
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from typing import NamedTuple
 
 from ._core import Call, Flow
 from ._types import Decision, LimitState, Refund, State, Take
@@ -14,6 +15,19 @@ RefundCall = Callable[[Take, None, str | None], Call[Refund] | None]  # see Call
 UNCOUNTED = ("off", "override", "open", "local")  # the sources that charge nothing in the cluster
 
 log = logging.getLogger("rlstore")
+
+
+class Part(NamedTuple):
+    """What one refund gives back."""
+
+    take: Take
+    until: float  # in time.monotonic; 0 if nothing is left to refund
+
+    def call(self, refund_call: RefundCall, receipt: str | None) -> Call[Refund] | None:
+        call = refund_call(self.take, None, receipt) if self.until else None
+        if call:
+            call.follow_up, call.until = True, self.until
+        return call
 
 
 class Charge:
@@ -35,29 +49,32 @@ class Charge:
     def refund(self, refund_call: RefundCall, decision: Decision) -> Flow:
         if not self.is_refundable(decision):
             return
-        for take, until in [(self.take, math.inf)] if decision.receipt else self._still_counted(decision):
-            if call := refund_call(take, None, decision.receipt):
-                call.follow_up, call.until = True, until
+        parts = self._parts(decision)
+        for i in range(len(parts)):
+            while call := parts[i].call(refund_call, decision.receipt):
                 yield call
-                if call.error:
-                    log.warning(
-                        "cannot refund a take of policy %r, so it may stay charged: %s", take.policy, call.error
-                    )
+                if call.was_sent or time.monotonic() < call.until:
+                    break
+                parts = self._parts(decision)  # a limit refilled while the call was queued, but others may still count
+            if call and call.error:
+                policy = parts[i].take.policy
+                log.warning("cannot refund a take of policy %r, so it may stay charged: %s", policy, call.error)
 
-    def _still_counted(self, decision: Decision) -> list[tuple[Take, float]]:
-        """Return what to refund without a receipt, and until when, so that no later window gets it."""
+    def _parts(self, decision: Decision) -> list[Part]:
+        """Return what to refund. Without a receipt, each part has a deadline, so that no later window gets it."""
+        if decision.receipt:
+            return [Part(self.take, math.inf)]
         whole, states = self.take, decision.budgets or [decision]
         terms = [self._terms(state) for state in states]
         if whole.costs and whole.also:  # the answer doesn't say which budget each name in costs belongs to
             is_intact = all(until and not over for over, until in terms)
-            return [(whole, min(until for _, until in terms))] if is_intact else []
+            return [Part(whole, min(until for _, until in terms) if is_intact else 0)]
         # Each budget gets a refund of its own, because costs can't tell their limits apart.
         takes = [replace(whole, also=None)]
         takes += [Take(state.policy, state.key, cost=whole.cost, priority=whole.priority) for state in states[1:]]
         return [
-            (replace(take, costs={**(take.costs or {}), **over} or None), until)
+            Part(replace(take, costs={**(take.costs or {}), **over} or None), until)
             for take, (over, until) in zip(takes, terms, strict=True)
-            if until
         ]
 
     def _terms(self, state: State) -> tuple[dict[str, int], float]:
