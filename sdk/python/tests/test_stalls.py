@@ -54,10 +54,10 @@ class Handler(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         relay = self.server
         body = self.rfile.read(int(self.headers["Content-Length"]))
-        is_refund = self.path == "/v1/refund" and cleanup.FOREIGN_RECEIPT.encode() not in body  # or else a lookup
-        loses = "requests" if relay.loses_refunds and is_refund else relay.loses
-        call = json.loads(body) if body and not is_refund else {}
-        keys = [each["key"] for each in call.get("requests", [call]) if "key" in each]
+        request = json.loads(body or "{}")
+        calls = request.get("requests", [request])
+        loses = "requests" if relay.loses_refunds and any(map(self.is_refund, calls)) else relay.loses
+        keys = [call["key"] for call in calls if "key" in call and not self.is_refund(call)]
         relay.received.extend(keys)
         if loses != "requests":
             with contextlib.closing(HTTPConnection(relay.node)) as node:
@@ -71,6 +71,10 @@ class Handler(BaseHTTPRequestHandler):
             self.wfile.write(answer)
 
     do_GET = do_POST
+
+    def is_refund(self, call: dict[str, Any]) -> bool:
+        is_lookup = call.get("receipt") == cleanup.FOREIGN_RECEIPT
+        return (self.path == "/v1/refund" or call.get("op") == "refund") and not is_lookup
 
 
 @pytest.fixture

@@ -74,6 +74,12 @@ class BaseClient(ABC, Generic[C]):
     def _spawn(self, flow: Flow) -> object:
         """Run a flow in the background. `close` waits for it."""
 
+    @abstractmethod
+    def _transport(self) -> C: ...
+
+    def _defer(self, work: Callable[[], None]) -> Callable[[], None]:
+        return self._transport().defer(work)
+
     def _abandon(self, *calls: Call[Any]) -> None:
         if sent := [call for call in calls if call.undo and call.was_sent]:
             self._spawn(abandon(sent))

@@ -13,9 +13,10 @@ from typing import Any, ClassVar, Generic, Protocol, TypeVar
 from . import _wire
 from ._calls import Host
 from ._charge import Charge
-from ._core import Call, Flow
+from ._core import PERMITS, RESERVATIONS, Call, Flow
 from ._errors import DeniedError, NotAppliedError, OutcomeUnknownError, RlstoreError
 from ._retry import Retry
+from ._transport.batching import DEFERRAL
 from ._types import Decision, Settlement, Take
 from ._waiting.forecast import is_refused_for, stays_late
 
@@ -23,10 +24,10 @@ H = TypeVar("H", bound=Host[Any, Any], covariant=True)
 S = TypeVar("S", bound="_SyncScope")
 A = TypeVar("A", bound="_AsyncScope")
 
-RESERVATIONS, PERMITS = "/v1/reservations", "/v1/permits"
 GONE = ("not-found", "already-settled")  # the cluster no longer holds the reservation or permit
 TOP_UP = 60.0  # the wait that the cluster names if it takes a top-up, which may come at any time
 HELD_EVERY = 1.0  # seconds after which a reservation that depends on others asks again what they hold
+LONG_TTL = 10 * DEFERRAL  # seconds; with such a ttl, renewals that start after DEFERRAL are still in time
 # How asyncio, sockets, Starlette and uvicorn report that a caller has left. Names avoid importing the frameworks.
 HANG_UPS = ("CancelledError", "BrokenPipeError", "ClientDisconnect", "ClientDisconnected", "WebSocketDisconnect")
 
@@ -69,6 +70,7 @@ class _Scope(Generic[H]):
         self._end_by = 0.0  # in time.monotonic; the cluster has expired the scope by then, unless `_end` was applied
         self._retry: Retry | None = None  # of the latest commit or cancel that has failed
         self._expires = 0.0  # in time.monotonic; never later than in the cluster
+        self._cancel_deferred: Callable[[], None] | None = None
 
     @property
     def lost(self) -> bool:
@@ -83,7 +85,8 @@ class _Scope(Generic[H]):
 
     @property
     def _may_hold(self) -> bool:
-        return self._id is not None or bool(self._begun and self._begun.batch_queue and not self._begun.finished)
+        is_pending = self._begun and self._begun.batch_queue and not self._begun.finished
+        return bool(is_pending) or self._id is not None  # in this order, because another thread may finish the call
 
     @property
     def _ended(self) -> bool:
@@ -135,6 +138,8 @@ class _Scope(Generic[H]):
         """Ask until it is granted or the time is up, but only while no earlier call of this client waits."""
         self._request()  # checks it
         with self._host.waiting().in_line(self._take, max_wait_ms) as (line, me):
+            # With `also`, this client may release the permit under another name, which doesn't wake the line.
+            me.backs_off = self._route == PERMITS and not self._take.also
             while left_ms := (yield from line.await_ask(me, self._host.calls.check_open)):
                 yield (call := self._request(is_poll=line.denial is not None))
                 if line.sit_out_outage(me, call):
@@ -254,8 +259,19 @@ class _Scope(Generic[H]):
             return not any(kind.__name__ in HANG_UPS for kind in raised.__mro__)
         return self._on_failure == "cancel"
 
-    def _stop_renewing(self) -> None:
+    def _renew_later(self) -> None:
+        """Most blocks end long before their first renewal, so they need no thread or task for it."""
+        if self._ttl >= LONG_TTL:
+            self._cancel_deferred = self._host.defer(self._start_renewing)
+        else:
+            self._start_renewing()
+
+    def _start_renewing(self) -> None:
         raise NotImplementedError
+
+    def _stop_renewing(self) -> None:
+        if self._cancel_deferred:
+            self._cancel_deferred()
 
     def _abandon(self) -> Flow:
         """Give back what was granted for a block that never runs. A permit may be billed, but has no receipt."""
@@ -307,9 +323,9 @@ class _SyncScope(_Scope[Host[None, threading.Thread]]):
         try:
             self._host.follow(self._begin())
             if self._id is not None:
-                self._start_renewing()
+                self._renew_later()
         except BaseException:  # including KeyboardInterrupt and gevent.Timeout
-            self._left.set()
+            self._stop_renewing()
             if self._may_hold:
                 self._host.spawn(self._abandon())
             raise
@@ -320,6 +336,7 @@ class _SyncScope(_Scope[Host[None, threading.Thread]]):
         self._run(self._leave(self._cancels(kind)))
 
     def _stop_renewing(self) -> None:
+        super()._stop_renewing()
         self._left.set()
 
     def _run(self, flow: Flow) -> None:
@@ -348,14 +365,18 @@ class _AsyncScope(_Scope[Host[Awaitable[None], asyncio.Task[None]]]):
                 self._host.spawn(self._abandon())
             raise
         if self._id is not None:
-            self._renewer = asyncio.ensure_future(self._host.follow(self._keep_renewing()))
+            self._renew_later()
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
         self._stop_renewing()
         await asyncio.shield(self._host.spawn(self._leave(self._cancels(kind))))
 
+    def _start_renewing(self) -> None:
+        self._renewer = asyncio.ensure_future(self._host.follow(self._keep_renewing()))
+
     def _stop_renewing(self) -> None:
+        super()._stop_renewing()
         if self._renewer is not None:
             self._renewer.cancel()
 

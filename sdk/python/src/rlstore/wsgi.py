@@ -232,9 +232,13 @@ def _chain_of(environ: Environ) -> _Chain | None:
 
 
 def _run(flow: Callable[[Link[Client]], Flow], links: list[Link[Client]]) -> None:
-    """The flows go on even if the thread is interrupted."""
+    """The flows go on even if the thread is interrupted. The first usually needs no thread of its own."""
+    if not links:
+        return
     deadline = time.monotonic() + MAX_DELAY
-    for thread in [link.client._host.spawn(flow(link)) for link in links]:
+    threads = [link.client._host.spawn(flow(link)) for link in links[1:]]
+    links[0].client._host.hurry(flow(links[0]), deadline)
+    for thread in threads:
         if thread.is_alive():
             thread.join(max(deadline - time.monotonic(), 0))
 

@@ -24,7 +24,7 @@ from .watch import Health
 
 T = TypeVar("T")
 
-OTHERS_IN_FLIGHT = 30  # requests that are not takes; each needs a connection
+OTHERS_IN_FLIGHT = 30  # calls that can't join a batch; each needs a connection
 
 
 class _Waiter:
@@ -64,7 +64,9 @@ class AsyncTransport(Core, Generic[S]):
         super().__init__(config, outage)
         self.waiting = waiting
         self._loop = loop
-        self._takes, self._others = BatchQueue(self, BATCHES_IN_FLIGHT), BatchQueue(self, OTHERS_IN_FLIGHT)
+        self._others = BatchQueue(self, OTHERS_IN_FLIGHT)
+        self._takes = BatchQueue(self, BATCHES_IN_FLIGHT)
+        self._operations = BatchQueue(self, BATCHES_IN_FLIGHT)
         self._idle: dict[Node, list[_Connection]] = {node: [] for node in config.nodes}
         self._tls: ssl.SSLContext | None = None
         self._tasks: set[asyncio.Task[Any]] = set()  # the loop only has weak references
@@ -80,10 +82,19 @@ class AsyncTransport(Core, Generic[S]):
         waiter = _Waiter(self._loop.create_future(), len(calls))
         for call in calls:
             if call.batch_queue is None:
-                (self._others if call.path else self._takes).add(call, waiter)
+                self._queue_for(call).add(call, waiter)
             call.waiter = waiter
         self._dispatch_soon()
         return waiter.future
+
+    def _queue_for(self, call: Call[Any]) -> BatchQueue:
+        if not call.can_share:
+            return self._others
+        return self._operations if call.op else self._takes
+
+    @property
+    def _busy(self) -> bool:
+        return self._takes.busy or self._operations.busy or self._others.busy
 
     def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Start a task that `close` waits for."""
@@ -107,12 +118,12 @@ class AsyncTransport(Core, Generic[S]):
 
     def _dispatch(self) -> None:
         self._due = False
-        for batch_queue in (self._takes, self._others):
+        for batch_queue in (self._takes, self._operations, self._others):
             batch_queue.advance()
             while attempt := batch_queue.next_attempt():
                 task = self.spawn(self._send(attempt.exchange))
                 task.add_done_callback(functools.partial(self._settle, batch_queue, attempt))
-        if self._takes.busy or self._others.busy:
+        if self._busy:
             self._timer = self._timer or self._loop.call_later(self.clock.tick, self._tick)
         elif self._closed:  # a scope may outlive its client
             self._disconnect()
@@ -133,8 +144,8 @@ class AsyncTransport(Core, Generic[S]):
     def send_probe(self, probe: Exchange, ended: Callable[[Exchange], None]) -> None:
         self.background(self._probe(probe, ended))
 
-    def call_later(self, seconds: float, work: Callable[[], None]) -> None:
-        self._loop.call_later(seconds, work)
+    def call_later(self, seconds: float, work: Callable[[], None]) -> object:
+        return self._loop.call_later(seconds, work)
 
     async def _probe(self, probe: Exchange, ended: Callable[[Exchange], None]) -> None:
         await self._send(probe)
@@ -240,7 +251,7 @@ class AsyncTransport(Core, Generic[S]):
         self.cleanup.is_closed = True
         self.waiting.wake_all()
         await asyncio.sleep(0)  # lets a canceled scope give back what it has just been granted
-        while self._tasks or self._takes.busy or self._others.busy or self.waiting.takes:
+        while self._tasks or self._busy or self.waiting.takes:
             await (asyncio.wait(self._tasks) if self._tasks else asyncio.sleep(self.clock.tick))
         self._disconnect()
         await asyncio.gather(*self._background, return_exceptions=True)

@@ -9,6 +9,7 @@ gevent may patch `socket`, `threading` and `time` after this module is imported,
 
 import contextlib
 import errno
+import math
 import os
 import selectors
 import socket
@@ -37,16 +38,17 @@ IDLE_CONNECTIONS = 32  # for each node
 
 
 class _Waiter:
-    __slots__ = ("_asleep", "interrupted")
+    __slots__ = ("_asleep", "interrupted", "until")
 
-    def __init__(self) -> None:
+    def __init__(self, until: float = math.inf) -> None:
+        self.until = until  # in time.monotonic
         self._asleep = threading.Lock()  # much cheaper than an Event
         self._asleep.acquire()
         self.interrupted = False
 
     def sleep(self, seconds: float) -> bool:
         """Return whether someone has woken it."""
-        return self._asleep.acquire(True, seconds)
+        return self._asleep.acquire(True, max(min(seconds, self.until - time.monotonic()), 0))
 
     def wake(self) -> None:
         if self._asleep.locked():  # the `BatchQueue`'s lock keeps out other wakers
@@ -98,20 +100,22 @@ class BlockingTransport(Core, Generic[S]):
         self._workers: set[threading.Thread] = set()
         self.waiting = waiting
         self._takes = _BatchQueue(self, BATCHES_IN_FLIGHT)
+        self._operations = _BatchQueue(self, BATCHES_IN_FLIGHT)
         self._idle: dict[Node, list[_Connection]] = {node: [] for node in config.nodes}
         self._tls: ssl.SSLContext | None = None
         self._closed = False
 
-    def run(self, calls: Sequence[Call[Any]], nested: bool) -> None:
+    def run(self, calls: Sequence[Call[Any]], nested: bool, until: float) -> None:
         """Return when the calls have finished. They are takes, or a single other call, which may have begun.
 
+        It also returns at `until`, in time.monotonic. Another thread must then resume the calls.
         A nested call has interrupted its own thread, which may hold the shared `BatchQueue`'s lock.
         """
         batch_queue = calls[0].batch_queue
         is_resumed = batch_queue is not None  # after an interruption, so no sender may be left to advance the clock
         if not isinstance(batch_queue, _BatchQueue):
-            batch_queue = _BatchQueue(self, 1) if calls[0].path or nested else self._takes
-        me = _Waiter()
+            batch_queue = self._queue_for(calls[0], nested)
+        me = _Waiter(until)
         try:
             with batch_queue.lock:
                 for call in calls:
@@ -119,15 +123,20 @@ class BlockingTransport(Core, Generic[S]):
                         batch_queue.add(call, me)
                     call.waiter = me
             for call in calls:
-                while not call.finished:
+                while not call.finished and time.monotonic() < until:
                     self._step(batch_queue, call, me, is_resumed)
         except BaseException:  # such as KeyboardInterrupt or gevent.Timeout
             me.interrupted = True
-            if batch_queue is self._takes:
+            if batch_queue in (self._takes, self._operations):
                 with batch_queue.lock:
                     batch_queue.advance()
                     batch_queue.wake_next(me)
             raise
+
+    def _queue_for(self, call: Call[Any], nested: bool) -> _BatchQueue:
+        if nested or not call.can_share:
+            return _BatchQueue(self, 1)
+        return self._operations if call.op else self._takes
 
     def _step(self, batch_queue: _BatchQueue, call: Call[Any], me: _Waiter, is_resumed: bool) -> None:
         with batch_queue.lock:
@@ -135,13 +144,23 @@ class BlockingTransport(Core, Generic[S]):
             attempt = batch_queue.next_attempt() if call.queued else None
             attends = batch_queue.wake_next(me) or is_resumed
         if attempt is not None:
-            self._send(batch_queue, attempt, me)
+            # A thread that must return by `until` can't send, because leaving would cut off the whole batch.
+            is_delegated = me.until < math.inf and start_thread(lambda: self._send_for_others(batch_queue, attempt))
+            if not is_delegated:
+                self._send(batch_queue, attempt, me)
         elif not call.finished:
             woken = me.sleep(self.clock.tick if attends else DOZE)
             if (attends or not woken) and not call.finished:
                 self.clock.advance()
                 with batch_queue.lock:
                     batch_queue.reclaim(call)
+
+    def _send_for_others(self, batch_queue: _BatchQueue, attempt: Attempt) -> None:
+        self.callers.add(threading.get_ident())  # a finalizer may make a nested call on this thread, too
+        try:
+            self._send(batch_queue, attempt, _Waiter())
+        finally:
+            self.callers.discard(threading.get_ident())
 
     def _send(self, batch_queue: _BatchQueue, attempt: Attempt, me: _Waiter) -> None:
         answer: Json | Problem | None = None
@@ -178,12 +197,12 @@ class BlockingTransport(Core, Generic[S]):
     def send_probe(self, probe: Exchange, ended: Callable[[Exchange], None]) -> None:
         start_thread(lambda: self._probe(probe, ended))
 
-    def call_later(self, seconds: float, work: Callable[[], None]) -> None:
+    def call_later(self, seconds: float, work: Callable[[], None]) -> bool:
         def sleep_and_work() -> None:
             time.sleep(seconds)
             work()
 
-        start_thread(sleep_and_work)
+        return start_thread(sleep_and_work)
 
     def _probe(self, probe: Exchange, ended: Callable[[Exchange], None]) -> None:
         with contextlib.suppress(Problem):
