@@ -174,3 +174,32 @@ def test_a_line_without_a_pace_fails_open_once_the_calls_from_before_the_outage_
     line.freed()
     assert not list(line.await_ask(later, lambda: None))
     assert not line.sit_out_outage(later, failed_open)
+
+
+@pytest.mark.parametrize(
+    ("is_local", "max_wait", "latest"),
+    [(True, DAY, 0.4), (False, DAY, 1.5), (False, 2.6, 1.5)],
+    ids=["in this process", "elsewhere", "just before the timeout"],
+)
+def test_a_wait_for_a_permit_backs_off_but_misses_no_release(endpoints, policy, is_local, max_wait, latest):
+    name, other, polls = policy(ONE), policy(9), []
+
+    class Watched(rlstore.AsyncClient):
+        def _submit(self, *calls):
+            super()._submit(*calls)
+            polls.extend(call for call in calls if not call.follow_up)
+
+    async def job(waiting):
+        async with waiting.acquire(name, "k", max_wait=max_wait):
+            return time.monotonic()
+
+    async def main():
+        async with Watched(endpoints, timeout=30) as waiting, rlstore.AsyncClient(endpoints, timeout=30) as elsewhere:
+            async with (waiting if is_local else elsewhere).acquire(other, "k", also=[(name, "k")]):
+                task = asyncio.create_task(job(waiting))
+                await asyncio.sleep(2.1)  # the polls around it are at about 1.8 and 2.7 s
+            released = time.monotonic()
+            return await task - released
+
+    assert asyncio.run(main()) < latest
+    assert len(polls) <= 12

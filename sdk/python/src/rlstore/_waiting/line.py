@@ -30,6 +30,7 @@ RAREST_CHECK = 30.0
 LATENESS = 0.025  # how late a call may always start
 ROUNDING = 0.002  # how far apart two answers can put the same moment
 POLL = 0.05  # how often a call without a turn asks
+RAREST_POLL = 0.875  # bounds the backoff of a line that waits for a permit; with jitter, it stays below a second
 OUTAGE_POLL = LOOKAHEAD / 4
 
 
@@ -48,6 +49,7 @@ class Waiter:
     end: float
     alarm: Alarm
     thread: int = field(default_factory=lambda: threading.get_ident())  # gevent may patch that late
+    backs_off: bool = False
     too_far_by: float = 0.0  # by how much its turn would have been after its end
     number: int = 0  # rises in the order of the line
     sent: float = 0.0
@@ -84,6 +86,8 @@ class Line:
         self._has_waited = False  # the cluster has made a call wait
         self._has_news = False  # something has come back since the last ask
         self._poll_at = 0.0
+        self._stuck_since = math.inf  # when a call that backs off was first denied since the last grant
+        self._backoff_until = 0.0  # such a call polls earlier only just before its time is up
         self._checked_at = 0.0  # for a pause
 
     def join(self, me: Waiter) -> None:
@@ -126,11 +130,13 @@ class Line:
 
     def poll(self, me: Waiter, denial: Decision) -> None:
         """Return a denied call to its place."""
-        wait = min(max(denial.retry_after, 0.001), POLL)
         with self._lock:
             self._is_in_outage = False
             self.denial, self._has_waited, self._forecast.gates = denial, True, None
-            self._put_back(me, me.sent + wait * chance.uniform(1, 1.125))  # or the fastest would always win
+            if me.backs_off:
+                self._stuck_since = min(self._stuck_since, me.sent)
+                self._backoff_until = _next_poll(me, denial, min(me.sent - self._stuck_since, RAREST_POLL))
+            self._put_back(me, _next_poll(me, denial, POLL))
 
     def sit_out_outage(self, me: Waiter, call: Call[Turn]) -> bool:
         """Return whether an outage has put a call back in its place. That needs a line that a limit has held back.
@@ -181,6 +187,7 @@ class Line:
                 return holds_turn
             self._detach(me)
             self._is_in_outage = False
+            self._stuck_since, self._backoff_until = math.inf, 0.0
             self._pace.learn(me.take, me.turn.at, turn)
             if me.sent >= self._forecast.sent:
                 self._forecast = Forecast(me.turn.at, me.sent, turn)
@@ -293,7 +300,8 @@ class Line:
         if self._asking and not self._forecast.has_room(me.take, len(self._asking) + 1):
             return math.inf
         after_turns = self._holders[-1].turn.at - LOOKAHEAD if self._holders and not self._vacancies else 0.0
-        return max(after_turns, 0.0 if self._has_news else self._poll_at)
+        after_backoff = min(self._backoff_until, me.end - POLL) if me.backs_off else 0.0
+        return after_turns if self._has_news else max(after_turns, self._poll_at, after_backoff)
 
     def _begin_ask(self, me: Waiter, now: float) -> int:
         self._detach(me)
@@ -383,6 +391,11 @@ class Line:
             next(iter(self._queue)).alarm.set()
         if self._holders:
             self._holders[0].alarm.set()
+
+
+def _next_poll(me: Waiter, denial: Decision, at_most: float) -> float:
+    wait = max(min(denial.retry_after, at_most), 0.001)
+    return me.sent + wait * chance.uniform(1, 1.125)  # or the fastest would always win
 
 
 def _has_failed_open(call: Call[Turn]) -> bool:

@@ -1,6 +1,7 @@
 """The lines of waiting calls in one process or event loop."""
 
 import contextlib
+import itertools
 import math
 import threading
 import time
@@ -59,8 +60,12 @@ class Waiting:
 
     def freed(self, take: Take) -> None:
         """Let the first calls like this one ask at once, because a permit or some tokens are back."""
-        for priority in (True, False) if self._lines else ():
-            if line := self._lines.get((buckets_of(take), priority)):
+        if not self._lines:
+            return
+        buckets = buckets_of(take)
+        names = {buckets, *((bucket,) for bucket in buckets)}  # also the lines for each of its budgets alone
+        for name in itertools.product(names, (True, False)):
+            if line := self._lines.get(name):
                 line.freed()
 
     def wake_all(self) -> None:
