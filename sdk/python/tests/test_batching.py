@@ -258,6 +258,7 @@ def test_concurrent_wsgi_requests_share_requests_and_need_no_thread_each(options
 
 def test_a_wsgi_response_overtakes_a_stalled_refund(relay, client, policy, monkeypatch):
     monkeypatch.setattr(wsgi, "MAX_DELAY", 0.2)
+    monkeypatch.setattr("rlstore._transport.watch.PATIENCE", 1000)
     monkeypatch.setattr("rlstore._transport.batching.ATTEMPT", 1000)
     resumed, billed = stall(relay, b'"refunded"'), policy(MONTH)
 
