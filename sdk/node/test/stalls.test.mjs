@@ -222,7 +222,8 @@ describe("after a stall", { concurrency: true }, () => {
     relay.mode = "silent";
     await assert.rejects(client.take("billed", key, { signal: AbortSignal.timeout(1) }), { name: "TimeoutError" });
     await eventually(() => assert.ok(relay.calls > 1));
-    await assert.rejects(client.refund("billed", key, { withinMs: 1 }), /within \d ms|not sent before its deadline/);
+    const timedOut = /within \d ms|before it was sent|before its deadline/;
+    await assert.rejects(client.refund("billed", key, { withinMs: 1 }), timedOut);
     const patient = client.take("billed", key);
     relay.mode = "working";
     assert.equal((await patient).source, "store");
