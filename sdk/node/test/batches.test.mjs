@@ -115,8 +115,3 @@ test("a batch in which every call fails doesn't end an outage", async (t) => {
   await times(2, (key) => assert.rejects(client.peek("ten", key), { code: "no-leader" }));
   assert.equal(answered.mock.callCount(), 0);
 });
-
-test("a token with the read role can peek concurrently", async (t) => {
-  const { client } = await connect(t, (answer, path) => (path === "/v1/batch" ? problem(403, "forbidden") : answer));
-  for (const { remaining } of await times(5, (key) => client.peek("ten", key))) assert.equal(remaining, 10);
-});

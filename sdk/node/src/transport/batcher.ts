@@ -115,7 +115,7 @@ class Batcher {
   readonly #cluster: Cluster;
   readonly #unsafe: boolean;
   readonly #waiting: Call[] = [];
-  #maxBatch: number;
+  readonly #maxBatch: number;
   #batchesInFlight = 0;
   #callsInFlight = 0;
 
@@ -164,13 +164,7 @@ class Batcher {
       const results = await this.#post(calls, timeoutMs);
       results.forEach((result, i) => settle(calls[i]!, result));
     } catch (error) {
-      // A token with the read role may peek, but not use /v1/batch.
-      const mustSplit = calls.length > 1 && calls[0]!.route.fields && (error as RlstoreError).code === "forbidden";
-      if (mustSplit) this.#maxBatch = 1;
-      for (const call of calls) {
-        if (mustSplit) this.add(call);
-        else call.reject(error);
-      }
+      for (const call of calls) call.reject(error);
     }
     this.#batchesInFlight--;
     this.#callsInFlight -= calls.length;
