@@ -12,6 +12,11 @@ bench: ## run benchmarks; BENCH=REGEXP selects some
 compare: ## compare with Redis 8.8, etcd and the last release; COMPARE sets flags, such as "-measure failures"
 	bench/compare/compare.sh $(COMPARE)
 
+.PHONY: features
+features: build ## measure each feature through each interface at two sizes; FEATURES sets flags, such as "-only CLI"
+	cd sdk/node && npm ci --silent && node build.mjs
+	$(GO) run ./bench/features -python $(PYTHON) $(FEATURES)
+
 .PHONY: scale
 scale: build ## measure 3, 6 and 9 nodes; SCALE sets flags, such as "-parts buckets"
 	$(GO) run ./bench/scale $(SCALE)

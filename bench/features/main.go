@@ -1,0 +1,101 @@
+// Command features prints the CPU time of each feature through each interface, at a usual size and at ten times that.
+// A question about one key should not grow, and a job on all keys should grow tenfold.
+//
+//	make features
+//	make features FEATURES="-size 100000 -only dashboard"
+//
+// It reads CPU times from /proc, so it needs Linux. The SDKs need node and Python.
+package main
+
+import (
+	"cmp"
+	"context"
+	"flag"
+	"fmt"
+	"io"
+	"log"
+	"os"
+	"os/signal"
+	"regexp"
+	"syscall"
+	"time"
+)
+
+type options struct {
+	bin, python string
+	size        int
+	only        *regexp.Regexp
+	length      time.Duration
+}
+
+// A job is one feature through one interface.
+type job struct {
+	feature, via string
+	run          func(context.Context, *world) (operations int, _ error)
+}
+
+// cost is the CPU time of an operation.
+type cost struct{ node, rest time.Duration }
+
+func main() {
+	log.SetFlags(0)
+	o := options{only: new(regexp.Regexp)}
+	flag.StringVar(&o.bin, "bin", "bin/rlstore", "the rlstore `program`")
+	flag.StringVar(&o.python, "python", "python3", "the Python `program`")
+	flag.IntVar(&o.size, "size", 10_000, "the usual `number` of customers; there is also a policy for every 100")
+	flag.DurationVar(&o.length, "length", time.Second, "the minimum `duration` of a measurement")
+	flag.TextVar(o.only, "only", regexp.MustCompile(""), "run only the rows whose feature or interface matches this `regexp`")
+	flag.Parse()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	if err := run(ctx, o, os.Stdout); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func run(ctx context.Context, o options, out io.Writer) error {
+	usual, err := newWorld(ctx, o, o.size)
+	defer usual.close()
+	if err != nil {
+		return err
+	}
+	large, err := newWorld(ctx, o, 10*o.size)
+	defer large.close()
+	if err != nil {
+		return err
+	}
+	const row = "%-28s %-16s %10v %10v %10v %10v %7v\n"
+	fmt.Fprintf(out, "Microseconds of CPU time per operation, with %d and %d customers\n", usual.size, large.size)
+	fmt.Fprintf(out, row, "feature", "interface", "node", "rest", "node ×10", "rest ×10", "growth")
+	for _, j := range append(callJobs(), operatorJobs()...) {
+		if !o.only.MatchString(j.feature) && !o.only.MatchString(j.via) {
+			continue
+		}
+		a, errUsual := measure(ctx, usual, j)
+		b, errLarge := measure(ctx, large, j)
+		if err := cmp.Or(errUsual, errLarge); err != nil {
+			return fmt.Errorf("%s through %s: %w", j.feature, j.via, err)
+		}
+		fmt.Fprintf(out, row, j.feature, j.via, a.node.Microseconds(), a.rest.Microseconds(), b.node.Microseconds(),
+			b.rest.Microseconds(), fmt.Sprintf("%.1f", float64(b.node+b.rest)/float64(a.node+a.rest)))
+	}
+	return nil
+}
+
+// measure repeats a job for some time, after one run that warms it up.
+func measure(ctx context.Context, w *world, j job) (cost, error) {
+	if _, err := j.run(ctx, w); err != nil {
+		return cost{}, err
+	}
+	before, errBefore := w.cpuTime()
+	var operations time.Duration
+	for start := time.Now(); operations == 0 || time.Since(start) < w.length; {
+		n, err := j.run(ctx, w)
+		if err != nil {
+			return cost{}, err
+		}
+		operations += time.Duration(n)
+	}
+	after, errAfter := w.cpuTime()
+	return cost{(after.node - before.node) / operations, (after.rest - before.rest) / operations}, cmp.Or(errBefore, errAfter)
+}
