@@ -12,6 +12,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
 )
 
 // maxPolicies limits how many policies a page searches for a key. Each costs a peek.
@@ -37,7 +38,14 @@ func (b *bucket) isNamed(key string) bool {
 func (b *bucket) needsCard() bool {
 	return b.Seen || b.Problem != nil || b.HistoryProblem != nil || b.CreditProblem != nil ||
 		!b.Passes && !b.NeedsTopUp() && b.Source != api.SourceOverride || b.Source == api.SourceOverflow ||
-		len(b.Layers()) > 0 && !b.Anonymous
+		slices.ContainsFunc(b.Layers(), b.earnsCard) && !b.Anonymous
+}
+
+// earnsCard reports whether a layer is a reason to show the bucket. The override of the key's tag isn't, because a
+// customer has one in each of its policies, including those that never charge this key.
+func (b *bucket) earnsCard(o *api.Override) bool {
+	pattern, err := api.TagPattern(leadingTag(b.Key))
+	return err != nil || o.Key != pattern || overrides.IsBan(o)
 }
 
 // keyData is what the key page shows.
@@ -139,7 +147,7 @@ func keyPage(req *pageRequest) (any, error) {
 			data.Unseen = append(data.Unseen, b.Name)
 		}
 	}
-	slices.SortStableFunc(data.Buckets, func(a, b *bucket) int { return b.lastDenial().Compare(a.lastDenial()) })
+	sortCards(data.Buckets, chosen)
 	mayMeanCaller := req.Method == http.MethodGet && req.FormValue("exact") == "" && req.FormValue("done") == ""
 	if caller := req.CallerKey("key"); caller != "" && mayMeanCaller && !known && isKnown(req, caller, list) {
 		return req.pageOfCaller("key"), nil
@@ -161,6 +169,19 @@ func keyPage(req *pageRequest) (any, error) {
 		data.Similar.Matches = slices.DeleteFunc(data.Similar.Matches, data.Customer.lists)
 	}
 	return data, err
+}
+
+// sortCards puts the chosen policy first, followed by those with the latest denials.
+func sortCards(buckets []*bucket, chosen string) {
+	rank := func(b *bucket) int {
+		if b.Name == chosen {
+			return 0
+		}
+		return 1
+	}
+	slices.SortStableFunc(buckets, func(a, b *bucket) int {
+		return cmp.Or(rank(a)-rank(b), b.lastDenial().Compare(a.lastDenial()))
+	})
 }
 
 // bucketsIn returns the buckets that a key can have in some policies.

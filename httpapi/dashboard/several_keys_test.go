@@ -1,0 +1,34 @@
+package dashboard_test
+
+import (
+	"net/http"
+	"testing"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/server/config"
+)
+
+// newSeveralKeys returns a cluster that limits each API key and its customer. {acme}k2 has made one request.
+func newSeveralKeys(t *testing.T) *fixture {
+	f := newFixture(t, 1, config.Config{})
+	f.put("per-key", `{limits: [{name: day, rate: 60, per: 24h}], plans: {pro: [{name: day, rate: 600}]}}`)
+	f.put("per-customer", `{plans: {pro: [{name: month, rate: 40}]},
+  limits: [{name: month, algorithm: fixed_window, rate: 12, per: month, keep: 3, credits: true}]}`)
+	f.take("per-key", "{acme}k2", 1)
+	f.take("per-customer", "{acme}", 1)
+	return f
+}
+
+func TestATagsPlanAddsNoCardToAKeysPage(t *testing.T) {
+	f := newSeveralKeys(t)
+	f.override("per-key", api.Override{Key: "{acme}*", Plan: "pro"})
+	f.override("per-customer", api.Override{Key: "{acme}*", Plan: "pro"})
+	card := func(policy string) string { return `<h2><span><a href="/ui/policies/` + policy }
+	wantWithout(t, f.page("/ui/key?key={acme}k2", card("per-key")), card("per-customer"))
+	wantWithout(t, f.page("/ui/key?key={acme}", card("per-customer")), card("per-key"))
+	wantInOrder(t, f.page("/ui/key?key={acme}&policy=per-key"), card("per-key"), card("per-customer"))
+
+	f.submit("/ui/customer?tag=acme&policy=per-key", "action=ban", http.StatusSeeOther)
+	testutil.Contains(t, "the page of a new key", textOf(f.page("/ui/key?key={acme}k3")), "The key is banned")
+}
