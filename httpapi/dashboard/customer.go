@@ -93,6 +93,34 @@ func (c *customer) loadAccounts(req *pageRequest, pattern string, list api.Polic
 	}
 }
 
+// deniedCustomer returns the buckets of {acme} that would deny a take, given another key with that tag. Only the
+// application knows whether that key's takes also charge them.
+func deniedCustomer(req *pageRequest, key string, list api.PolicyList) (buckets []*bucket) {
+	tag := tagOf(key)
+	customerKey := "{" + tag + "}"
+	if tag == "" || key == customerKey {
+		return nil
+	}
+	var calls errgroup.Group
+	calls.SetLimit(16)
+	for _, p := range list.Policies {
+		b := newBucket(&p, false)
+		buckets = append(buckets, b)
+		calls.Go(func() error {
+			b.explain(req, customerKey)
+			if b.NeedsTopUp() {
+				b.loadCredits(req, customerKey)
+			}
+			return nil
+		})
+	}
+	calls.Wait()
+	return slices.DeleteFunc(buckets, func(b *bucket) bool {
+		isUnusedPrepaid := b.NeedsTopUp() && !b.hasTraces() // such a policy denies every unknown key
+		return !b.IsDenied() || isUnusedPrepaid
+	})
+}
+
 // findCustomer looks for the keys with a tag in some policies.
 func findCustomer(req *pageRequest, tag string, list api.PolicyList, timeout time.Duration) (*customer, error) {
 	c := &customer{Tag: tag, search: &search{Text: "{" + tag + "}", tag: tag, limit: api.MaxUsageRows}}

@@ -59,6 +59,8 @@ type keyData struct {
 	Similar   *search   // set if nothing is known about the key, which may be only a part of one
 	Customer  *customer // set if the key may be the tag of others
 
+	DeniedCustomer []*bucket // the key that consists of this key's tag, in the policies that would deny it
+
 	IsOnlyATag bool // then links to it would lead support to change the wrong key
 }
 
@@ -116,6 +118,10 @@ func keyPage(req *pageRequest) (any, error) {
 	calls.Go(func() (err error) {
 		top, err = req.busiestKeys("")
 		return err
+	})
+	calls.Go(func() error {
+		data.DeniedCustomer = deniedCustomer(req, data.Key, list)
+		return nil
 	})
 	err = calls.Wait()
 	for _, b := range buckets {

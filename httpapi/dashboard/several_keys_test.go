@@ -32,3 +32,15 @@ func TestATagsPlanAddsNoCardToAKeysPage(t *testing.T) {
 	f.submit("/ui/customer?tag=acme&policy=per-key", "action=ban", http.StatusSeeOther)
 	testutil.Contains(t, "the page of a new key", textOf(f.page("/ui/key?key={acme}k3")), "The key is banned")
 }
+
+func TestAKeysPageSaysThatItsCustomerWouldBeDenied(t *testing.T) {
+	f := newSeveralKeys(t)
+	f.put("prepaid", `limits: [{name: month, algorithm: fixed_window, rate: 0, per: month, credits: true}]`)
+	const page, notice = "/ui/key?key={acme}k2&policy=per-key", "The customer's key"
+	wantWithout(t, f.page(page), notice)
+
+	f.take("per-customer", "{acme}", 11)
+	body := f.page(page, `href="/ui/key?key=%7bacme%7d&policy=per-customer"`)
+	wantInOrder(t, textOf(body), notice+" {acme} would be denied in per-customer", "would be allowed")
+	wantWithout(t, f.page("/ui/key?key={acme}"), notice)
+}
