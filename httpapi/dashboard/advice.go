@@ -33,9 +33,13 @@ func checkIntent(req *pageRequest, policy string, o *api.Override) error {
 	}
 	lasting := (&bucket{Explanation: x}).Lasting()
 	isInherited := lasting != nil && overrides.IsShared(*lasting) && !(isOwn && overrides.Permanent(current) != nil)
-	if o.Plan != "" && o.StartsOn == 0 && isInherited && lasting.Plan == o.Plan {
+	if o.Plan != "" && isInherited && lasting.Plan == o.Plan {
+		advice := "to undo an override, use Remove override instead"
+		if o.StartsOn != 0 {
+			advice = "set the billing day there instead, such as on the customer's page"
+		}
 		return fieldError(api.NeedsForce, "plan", "this plan already comes from a prefix or a network, and later "+
-			"changes there would no longer apply here; to undo an override, use Remove override instead")
+			"changes there would no longer apply here; %s", advice)
 	}
 	return nil
 }

@@ -44,6 +44,16 @@ func (c *customer) lists(m match) bool {
 	return c != nil && slices.ContainsFunc(c.Keys, func(k member) bool { return k.Key == m.Key })
 }
 
+// KeysWithOverride returns the keys on this page that have their own override in a policy.
+func (c *customer) KeysWithOverride(policy string) (keys []string) {
+	for _, m := range c.Keys {
+		if slices.ContainsFunc(m.Buckets, func(b *bucket) bool { return b.Name == policy && b.ownStack() != nil }) {
+			keys = append(keys, m.Key)
+		}
+	}
+	return keys
+}
+
 func customerPage(req *pageRequest) (any, error) {
 	tag := req.FormValue("tag")
 	if err := api.CheckKey(tag); err != nil {

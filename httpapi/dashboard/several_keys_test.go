@@ -44,3 +44,16 @@ func TestAKeysPageSaysThatItsCustomerWouldBeDenied(t *testing.T) {
 	wantInOrder(t, textOf(body), notice+" {acme} would be denied in per-customer", "would be allowed")
 	wantWithout(t, f.page("/ui/key?key={acme}"), notice)
 }
+
+func TestPinningAPlanNeedsConfirmationAndShowsOnTheCustomersPage(t *testing.T) {
+	f := newSeveralKeys(t)
+	const page, customer = "/ui/key?key={acme}&policy=per-customer", "/ui/customer?tag=acme&policy=per-customer"
+	const pin, notice = "action=plan&plan=pro&starts_on=17", "own override"
+	f.override("per-customer", api.Override{Key: "{acme}*", Plan: "pro"})
+	wantWithout(t, f.page(customer), notice)
+	testutil.Contains(t, "the question", f.submit(page, pin, http.StatusConflict), "already comes from a prefix")
+
+	f.follow(page, pin+"&force=true")
+	text := f.follow(customer, formOf(f.page(customer), "remove").Encode())
+	wantInOrder(t, text, "All keys in per-customer", "limits apply by default", notice+": {acme}.", "All keys in per-key")
+}
