@@ -48,11 +48,12 @@ type Log struct {
 // subject is what repeated denials have in common. It has no revision, because each ban of any key raises that.
 type subject struct {
 	policy, key, limit, source string
+	size                       int64 // of the limit
 	shadowed, overflow         bool
 }
 
 func subjectOf(d *api.Denial) subject {
-	return subject{d.Policy, d.Key, d.LimitName, d.Source, d.Shadowed, d.Overflow}
+	return subject{d.Policy, d.Key, d.LimitName, d.Source, d.Limit, d.Shadowed, d.Overflow}
 }
 
 // slotOf returns what counts against maxRecords. There are only a few sources, so their records share a slot.

@@ -243,3 +243,34 @@ func TestRecordsAreDeletedAfterThirtyDays(t *testing.T) {
 	wantCounts(t, l, api.DenialQuery{Limit: 9})
 	testutil.Equal(t, "gaps", len(l.Gaps("n1", api.DenialQuery{})), 0)
 }
+
+func TestANewLimitStartsANewRecord(t *testing.T) {
+	for _, flushes := range []bool{false, true} {
+		l := NewLog(t.TempDir(), 1<<20)
+		for i, limit := range []int64{12, 12, 40, 40, 40} {
+			d := &api.Denial{Key: "k", Source: api.SourceStore, Limit: limit, PolicyRevision: 7}
+			l.Add(noon.Add(time.Duration(i)*time.Second), slices.Values([]*api.Denial{d}))
+			if flushes {
+				testutil.Must(t, l.flush())
+			}
+		}
+		wantCounts(t, l, api.DenialQuery{Limit: 9, IncludeRule: true}, 3, 2)
+
+		// A reported denial has the limit of a later take, so it belongs to the run that it repeats.
+		l.AddRepeated(noon.Add(9*time.Second), &api.Denial{Key: "k", Source: api.SourceRemembered, Limit: 100}, 4)
+		wantCounts(t, l, api.DenialQuery{Limit: 9}, 7, 2)
+		list, err := l.Search(t.Context(), api.DenialQuery{Limit: 9}, anyPolicy)
+		testutil.Must(t, err)
+		testutil.Equal(t, "the records of two nodes", len(Merge(9, slices.Values([]api.DenialList{list, list})).Denials), 2)
+	}
+}
+
+func TestChangingLimitsCountAgainstTheBoundOnRecords(t *testing.T) {
+	l := NewLog(t.TempDir(), 1<<20)
+	for limit := range int64(3 * maxRecords) {
+		l.Add(noon, slices.Values([]*api.Denial{{Policy: "api", Key: "k", Limit: limit}}))
+	}
+	if n := len(l.pending); n > maxRecords+1 {
+		t.Errorf("%d records are pending, want at most %d", n, maxRecords+1)
+	}
+}

@@ -34,12 +34,7 @@ func (l *Log) Search(
 		case d.Key == "":
 			out.Unrecorded += d.Count
 		case MatchesKey(q, d.Key):
-			found := *d
-			if !q.IncludeRule { // so runs of all sources are joined
-				found.Source = ""
-				found.PolicyRevision = 0
-			}
-			out.Denials = append(out.Denials, found)
+			out.Denials = append(out.Denials, *d)
 		}
 	}
 
@@ -61,7 +56,7 @@ func (l *Log) Search(
 		if ctx.Err() != nil {
 			break
 		}
-		out.Denials = newestRuns(out.Denials, q.Limit+1)
+		out.Denials = newestRuns(out.Denials, q.Limit+1, q.IncludeRule)
 		if len(out.Denials) > q.Limit {
 			if extraFiles == maxExtraFiles || !slices.ContainsFunc(out.Denials, mayBeginEarlier) {
 				break
@@ -81,7 +76,13 @@ func (l *Log) Search(
 			out.DeletedBefore = oldest
 		}
 	}
-	out.Denials = newestRuns(out.Denials, q.Limit)
+	out.Denials = newestRuns(out.Denials, q.Limit, q.IncludeRule)
+	if !q.IncludeRule {
+		for i := range out.Denials {
+			out.Denials[i].Source = ""
+			out.Denials[i].PolicyRevision = 0
+		}
+	}
 	return out, ctx.Err()
 }
 
@@ -119,17 +120,24 @@ func scan(text []byte, q api.DenialQuery, consider func(*api.Denial)) (oldest ti
 }
 
 // newestRuns merges records with the same subject if they are at most maxRunGap apart, and returns the newest n.
-func newestRuns(records []api.Denial, n int) []api.Denial {
+// A run ends when its limit changes size. Unless bySource is set, it can have several sources.
+func newestRuns(records []api.Denial, n int, bySource bool) []api.Denial {
 	slices.SortFunc(records, func(a, b api.Denial) int { return a.First.Compare(b.First) })
 	joined := []api.Denial{}
 	latest := map[subject]int{} // index in joined
 	for _, d := range records {
-		i, ok := latest[subjectOf(&d)]
-		if !ok || d.First.Sub(joined[i].Last) > maxRunGap {
-			if original, ok := latest[originalOf(&d)]; ok && isReported(&d) {
-				copyRule(&d, &joined[original])
-			}
-			latest[subjectOf(&d)] = len(joined)
+		s := subjectOf(&d)
+		s.size = 0 // compared below, because a reported denial's size is unreliable
+		if !bySource {
+			s.source = ""
+		}
+		if original, ok := latest[originalOf(s)]; ok && isReported(&d) {
+			copyRule(&d, &joined[original])
+		}
+		i, ok := latest[s]
+		isResized := ok && d.Limit != joined[i].Limit && !isReported(&d)
+		if !ok || isResized || d.First.Sub(joined[i].Last) > maxRunGap {
+			latest[s] = len(joined)
 			joined = append(joined, d)
 			continue
 		}
@@ -147,8 +155,7 @@ func newestRuns(records []api.Denial, n int) []api.Denial {
 func isReported(d *api.Denial) bool { return d.Source == api.SourceRemembered && d.PolicyRevision == 0 }
 
 // originalOf returns the subject of the denial that a remembered one repeats.
-func originalOf(d *api.Denial) subject {
-	s := subjectOf(d)
+func originalOf(s subject) subject {
 	s.source = api.SourceStore
 	return s
 }
@@ -171,6 +178,6 @@ func Merge(limit int, parts iter.Seq[api.DenialList]) (out api.DenialList) {
 			out.DeletedBefore = part.DeletedBefore
 		}
 	}
-	out.Denials = newestRuns(out.Denials, limit)
+	out.Denials = newestRuns(out.Denials, limit, true)
 	return out
 }
