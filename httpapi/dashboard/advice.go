@@ -44,11 +44,19 @@ func checkIntent(req *pageRequest, policy string, o *api.Override) error {
 	return nil
 }
 
+// canLockOut reports whether l is a quota that stays used up for days if it drops below the key's usage.
+func canLockOut(l api.Limit) bool {
+	isLong := l.Per == api.Month || time.Duration(l.Per) > 24*time.Hour
+	return wire.TraitsOf(l).Window && isLong && !l.Overage
+}
+
+// CanLockOut reports whether the end of a larger plan can leave the key with nothing for days.
+func (b *bucket) CanLockOut() bool { return slices.ContainsFunc(b.OwnLimits, canLockOut) }
+
 // checkNoLockout refuses to raise a quota until a date, because its usage still counts when the quota drops back.
 func checkNoLockout(req *pageRequest) error {
 	for _, l := range shownLimits(req) {
-		isQuota := wire.TraitsOf(l).Window && (l.Per == api.Month || time.Duration(l.Per) > 24*time.Hour)
-		if !isQuota || l.Overage || req.formInt("rate."+l.Name) <= l.Rate {
+		if !canLockOut(l) || req.formInt("rate."+l.Name) <= l.Rate {
 			continue
 		}
 		advice := "enter the period's last day and make the change anyway"

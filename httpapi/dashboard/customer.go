@@ -54,6 +54,14 @@ func (c *customer) KeysWithOverride(policy string) (keys []string) {
 	return keys
 }
 
+// OwnKeyIn returns the key that consists of the tag, such as {acme}, if a policy has a record of it, or else "".
+func (c *customer) OwnKeyIn(policy string) string {
+	if key := "{" + c.Tag + "}"; c.found[[2]string{key, policy}] != nil {
+		return key
+	}
+	return ""
+}
+
 func customerPage(req *pageRequest) (any, error) {
 	tag := req.FormValue("tag")
 	if err := api.CheckKey(tag); err != nil {

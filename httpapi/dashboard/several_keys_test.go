@@ -57,3 +57,13 @@ func TestPinningAPlanNeedsConfirmationAndShowsOnTheCustomersPage(t *testing.T) {
 	text := f.follow(customer, formOf(f.page(customer), "remove").Encode())
 	wantInOrder(t, text, "All keys in per-customer", "limits apply by default", notice+": {acme}.", "All keys in per-key")
 }
+
+func TestThePlanFormWarnsOfALockoutAndLeadsToCredits(t *testing.T) {
+	f := newSeveralKeys(t)
+	const warning, link = "locked out", `&policy=per-customer">add credits`
+	f.page("/ui/customer?tag=acme", warning, `href="/ui/key?key=%7bacme%7d`+link)
+	wantWithout(t, f.page("/ui/key?key={acme}k2"), warning)
+
+	f.take("per-customer", "{globex}k1", 1) // credits for {globex} would have no effect
+	wantWithout(t, f.page("/ui/customer?tag=globex", warning, "add credits"), link)
+}
