@@ -63,7 +63,7 @@ func (c *customer) OwnKeyIn(policy string) string {
 }
 
 func customerPage(req *pageRequest) (any, error) {
-	tag := req.FormValue("tag")
+	tag := api.Tag(req.FormValue("tag")) // accepts {acme} for acme
 	if err := api.CheckKey(tag); err != nil {
 		return nil, err
 	}

@@ -67,3 +67,8 @@ func TestThePlanFormWarnsOfALockoutAndLeadsToCredits(t *testing.T) {
 	f.take("per-customer", "{globex}k1", 1) // credits for {globex} would have no effect
 	wantWithout(t, f.page("/ui/customer?tag=globex", warning, "add credits"), link)
 }
+
+func TestTheCustomerPageAcceptsATagInBraces(t *testing.T) {
+	f := newSeveralKeys(t)
+	wantInOrder(t, textOf(f.page("/ui/customer?tag={acme}")), "All keys in per-key", "{acme}k2")
+}
