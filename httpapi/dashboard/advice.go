@@ -9,9 +9,14 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
+// question is a refusal from [checkIntent]. Confirming it sends force=dashboard, which the API never sees.
+type question struct{ error }
+
+func (q question) Unwrap() error { return q.error }
+
 // checkIntent refuses the edits that the API accepts, but that support rarely means. The visitor can still force them.
 func checkIntent(req *pageRequest, policy string, o *api.Override) error {
-	if req.FormValue("force") == "true" || overrides.IsBan(o) {
+	if req.FormValue("force") != "" || overrides.IsBan(o) {
 		return nil
 	}
 	if o.TTL > 0 && o.Plan == "" {

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"errors"
 	"fmt"
 	"net/url"
 	"regexp"
@@ -12,6 +13,7 @@ import (
 // form is a form that the visitor has submitted with a mistake. The zero value is a fresh form.
 type form struct {
 	Problem *api.Problem
+	Force   string     // the value of force that overrules the problem
 	field   string     // that has the mistake, or "" if no single one does
 	values  url.Values // with those in the URL
 }
@@ -67,13 +69,19 @@ func (req *pageRequest) reject(err error) {
 	}
 	p.Detail = formTerms.Replace(p.Detail)
 	req.Problem = &p
-	req.rejected = form{Problem: &p, values: req.Form}
+	req.rejected = form{Problem: &p, Force: "true", values: req.Form}
+	if errors.As(err, new(question)) {
+		req.rejected.Force = "dashboard"
+	}
 	for _, field := range append([]string{name}, formFields[name]...) {
 		if req.PostForm.Has(field) {
 			req.rejected.field = field
 		}
 	}
 }
+
+// Force returns the value of force that overrules the page's problem.
+func (req *pageRequest) Force() string { return req.rejected.Force }
 
 func (f form) isFor(b *bucket) bool {
 	return f.values.Get("policy") == b.Name && (f.values.Get("anonymous") == "true") == b.Anonymous

@@ -1,10 +1,17 @@
 package dashboard_test
 
 import (
+	"encoding/json"
+	"fmt"
 	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/server/config"
 )
@@ -71,4 +78,42 @@ func TestThePlanFormWarnsOfALockoutAndLeadsToCredits(t *testing.T) {
 func TestTheCustomerPageAcceptsATagInBraces(t *testing.T) {
 	f := newSeveralKeys(t)
 	wantInOrder(t, textOf(f.page("/ui/customer?tag={acme}")), "All keys in per-key", "{acme}k2")
+}
+
+func TestConfirmingTheDashboardsQuestionDoesNotForceTheAPI(t *testing.T) {
+	store := rltest.New(t, saas)
+	testutil.Must(t, store.Client().SetTagPlan(t.Context(), "saas", "acme", "pro", 0))
+	pages := dashboardOver(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.Method == http.MethodPut && r.URL.Query().Get("force") != "true":
+			w.WriteHeader(http.StatusConflict)
+			json.NewEncoder(w).Encode(api.Refuse("the API objects"))
+		case slices.Contains([]string{"/v1/top", "/v1/denials", "/v1/traffic"}, r.URL.Path):
+			fmt.Fprint(w, "{}")
+		default:
+			store.ServeHTTP(w, r)
+		}
+	}))
+	submit := func(force string) *httptest.ResponseRecorder {
+		form := strings.NewReader("action=plan&plan=pro&force=" + force)
+		r := httptest.NewRequest(http.MethodPost, "http://localhost/ui/key?key={acme}&policy=saas", form)
+		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+		w := httptest.NewRecorder()
+		pages.ServeHTTP(w, r)
+		return w
+	}
+	button := regexp.MustCompile(`name="force" value="(\w+)"`)
+	force := ""
+	for _, want := range []string{"already comes from a prefix", "The API objects"} {
+		body := submit(force).Body.String()
+		if !strings.Contains(body, want) {
+			t.Fatalf("with force=%s, the page lacks %q:\n%s", force, want, textOf(body))
+		}
+		buttons := button.FindAllStringSubmatch(body, -1) // in the banner and in the form
+		force = buttons[0][1]
+		for _, other := range buttons {
+			testutil.Equal(t, "another value of force", other[1], force)
+		}
+	}
+	testutil.Equal(t, "the status after both confirmations", submit(force).Code, http.StatusSeeOther)
 }
