@@ -86,7 +86,7 @@ func runDenials(ctx context.Context, a *cli.App, c *client.Client, q api.DenialQ
 	}
 	switch tag := api.Tag(q.Key); {
 	case q.Key == "" || len(list.Denials) > 0:
-	case tag != q.Key:
+	case tag != q.Key && api.CheckTag(tag) == nil:
 		defer fmt.Fprintf(a.Stderr, "note: requests denied by an additional budget in 'also' "+
 			"are listed under that budget's key; to search all of this customer's keys, use --tag %q\n", tag)
 	default:
