@@ -78,6 +78,14 @@ test("a call that fails doesn't fail its neighbours", async (t) => {
   assert.ok(requests.includes("/v1/batch acquire peek reserve") && requests.includes("/v1/batch refund"));
 });
 
+for (const status of [403, 404]) {
+  test(`calls use their own routes if a gateway answers their batch with ${status}`, async (t) => {
+    const { client, requests } = await connect(t, (answer, path) => (path === "/v1/batch" ? { status } : answer));
+    for (const { remaining } of await times(3, (key) => client.peek("ten", key))) assert.equal(remaining, 10);
+    assert.deepEqual(requests, ["/v1/batch peek", "/v1/peek", "/v1/peek", "/v1/peek"]);
+  });
+}
+
 test("only the call that has failed is retried", async (t) => {
   const failFirst = (answer) => {
     if (answer.results) answer.results[0] = { error: problem(503, "no-leader", true) };

@@ -159,7 +159,7 @@ FORBIDDEN = b'{"code": "forbidden", "title": "Forbidden", "outcome": "not_applie
 
 
 @both_clients
-@pytest.mark.parametrize("refusal", [(403, FORBIDDEN), (404, b"no route")], ids=["read role", "gateway"])
+@pytest.mark.parametrize("refusal", [(403, FORBIDDEN), (403, b"denied"), (404, b"no route")])
 def test_a_refused_batch_does_not_fail_calls_that_pass_alone(kind, refusal, relay, gate, policy, monkeypatch):
     def refuse(exchange, answer=Exchange.answer):
         if exchange.path == "/v1/batch":

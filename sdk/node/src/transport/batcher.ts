@@ -2,7 +2,7 @@ import { fromProblem, isOutage, NotAppliedError, OutcomeUnknownError, type Probl
 import { afterThisIteration, performance } from "../timers.js";
 import type { WireDecision } from "../types/decision.js";
 import { ATTEMPT_MS, type Cluster, MIN_ATTEMPT_MS, type Repeat } from "./cluster.js";
-import type { Attempt } from "./endpoint.js";
+import { type Attempt, UnroutedError } from "./endpoint.js";
 import type { Target } from "./leaders.js";
 
 // Batches are small, so that a node works on one while this process handles another. They also fit into a node's limit
@@ -63,6 +63,7 @@ interface Call {
   deadline: number;
   sendBy: number;
   tries: number;
+  needsOwnRoute?: boolean;
   resolve: (answer: Answer) => void;
   reject: (error: unknown) => void;
 }
@@ -145,8 +146,9 @@ class Batcher {
         // If waiting has used up nearly all the time, an attempt would only make the outcome unknown.
         const isLate = real > call.sendBy || ownMs <= Math.min(now - call.since, MIN_ATTEMPT_MS);
         const fits = ownMs >= timeoutMs - TIMEOUT_SLACK_MS && ownMs <= timeoutMs + slackMs;
+        const mayJoin = batch.length === 0 || !(call.needsOwnRoute || batch[0]!.needsOwnRoute);
         if (isLate) call.reject(notSent());
-        else (fits ? batch : others).push(call);
+        else (fits && mayJoin ? batch : others).push(call);
       }
       this.#waiting.unshift(...others);
       if (batch.length > 0) void this.#send(batch, timeoutMs);
@@ -164,7 +166,10 @@ class Batcher {
       const results = await this.#post(calls, timeoutMs);
       results.forEach((result, i) => settle(calls[i]!, result));
     } catch (error) {
-      for (const call of calls) call.reject(error);
+      // A gateway may allow only the calls' own routes, and its 404 means an outage only on a route that has worked.
+      const mustSplit = error instanceof UnroutedError && calls.length > 1 && calls[0]!.route.fields;
+      if (mustSplit) this.#waiting.unshift(...calls.map((call) => ({ ...call, needsOwnRoute: true })));
+      else for (const call of calls) call.reject(error);
     }
     this.#batchesInFlight--;
     this.#callsInFlight -= calls.length;

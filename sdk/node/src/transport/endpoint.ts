@@ -155,6 +155,7 @@ export class Endpoint {
     }
     const message = `${this.#url.origin} returned a non-rlstore response with status ${status}; check the endpoint`;
     if (status >= 500) return new OutcomeUnknownError("unavailable", message, { retryable: true }); // from a proxy
+    if (status === 403 || status === 404) return new UnroutedError("bad-response", message);
     return new (status >= 300 ? NotAppliedError : OutcomeUnknownError)("bad-response", message);
   }
 
@@ -233,6 +234,9 @@ export class Endpoint {
     });
   }
 }
+
+/** A gateway has refused a request's path. */
+export class UnroutedError extends NotAppliedError {}
 
 /** Returns the segment after /v1/. The rest may contain any number of names. */
 function routeOf({ path }: Attempt): string {
