@@ -1,6 +1,5 @@
 import type { Context, MiddlewareHandler } from "hono";
 import type { Client } from "./client.js";
-import { isList } from "./middleware/headers.js";
 import { type WebOptions, Wrapper } from "./middleware/web.js";
 
 export type RateLimitOptions = WebOptions<[context: Context]>;
@@ -10,13 +9,11 @@ export type RateLimitOptions = WebOptions<[context: Context]>;
  * `options` receive the Hono context.
  */
 export function rateLimit(client: Client, options: RateLimitOptions): MiddlewareHandler {
-  const wrapper = new Wrapper(client, options, (headers, context) => {
-    for (const [name, value] of Object.entries(headers)) context.header(name, value, { append: isList(name) });
-  });
+  const wrapper = new Wrapper(client, options);
   return async (context, next) => {
     const handler = () => next().then(() => (context.finalized ? context.res : undefined));
     const response = await wrapper.serve(context.req.raw, [context], handler);
-    if (!response || (context.finalized && response === context.res)) return;
+    if (!response) return;
     // Hono copies the old response's headers over the new one's. Only a rejection needs that, for CORS headers.
     context.res = context.finalized ? undefined : context.res;
     context.res = response;

@@ -11,18 +11,21 @@ const allow = async () => ({ allowed: true, headers: { ...HEADERS } });
 const limit = (policy, take = allow) => rateLimit({ take }, { policy, key: () => "k" });
 const start = (t, app) => serve(t, getRequestListener(app.fetch));
 
-test("an allowed request needs neither its signal nor a copy of its response", async (t) => {
-  let response;
+test("an allowed request doesn't need its signal", async (t) => {
   const signal = t.mock.fn();
-  const outer = async (c, next) => {
-    Object.defineProperty(c.req.raw, "signal", { get: signal });
-    await next();
-    c.env.outgoing.setHeader("Same", String(c.res === response));
-  };
-  const app = await start(t, new Hono().use(outer, limit("a"), limit("b")).get("/", (c) => (response = c.json(1))));
+  const outer = (c, next) => (Object.defineProperty(c.req.raw, "signal", { get: signal }), next());
+  const app = await start(t, new Hono().use(outer, limit("a"), limit("b")).get("/", (c) => c.json(1)));
   const { headers } = await app.get();
   assert.equal(headers.get("RateLimit"), '"default";r=1, "b/default";r=1');
-  assert.deepEqual([headers.get("Same"), signal.mock.callCount()], ["true", 0]);
+  assert.equal(signal.mock.callCount(), 0);
+});
+
+test("a cache behind the limit doesn't store a visitor's headers", async (t) => {
+  const stored = [];
+  const cache = (c, next) => next().then(() => void stored.push(c.res.clone()));
+  const app = await start(t, new Hono().use(limit("a"), cache).get("/", (c) => c.json(1)));
+  assert.equal((await app.get()).headers.get("RateLimit"), HEADERS.RateLimit);
+  assert.deepEqual(stored.map(({ headers }) => headers.get("RateLimit")), [null]);
 });
 
 test("the headers are sent once, however the response is made", async (t) => {

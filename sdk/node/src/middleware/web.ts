@@ -9,7 +9,7 @@ import {
   type Getter, LEFT, Limiter, type MiddlewareOptions, type Rejection, requirePolicy, Stack, STACK,
 } from "./chain.js";
 import { type Charge, waitAtMost, type Store } from "./charge.js";
-import { type HeaderValues, setHeaders } from "./headers.js";
+import { setHeaders } from "./headers.js";
 import type { NodeRequest } from "./node-request.js";
 
 export interface WebOptions<Args extends unknown[]> extends MiddlewareOptions<Args> {
@@ -23,7 +23,6 @@ export interface WebOptions<Args extends unknown[]> extends MiddlewareOptions<Ar
 
 type Answer = Response | undefined; // a handler returns nothing after an upgrade in Bun, or to go on in Next.js
 type Handler = () => Answer | Promise<Answer>;
-type Preset<Args extends unknown[]> = (headers: HeaderValues, ...args: Args) => void;
 
 // After a hang-up, a body gets this much time and this many reads to end by itself. The reads empty its buffers.
 const GRACE_MS = 250;
@@ -33,18 +32,15 @@ const GRACE_READS = 8;
 export class Wrapper<Args extends [object, ...unknown[]]> {
   readonly #limiter: Limiter<Args>;
   readonly #onDenied: WebOptions<Args>["onDenied"];
-  readonly #preset?: Preset<Args>;
   readonly #serving = new WeakSet<Stack>();
   readonly #warn = warnOnce("websocket-permit");
 
-  /** `preset` sets headers for the response that a handler is about to create, which saves copying that response. */
-  constructor(client: Store, given: WebOptions<Args>, preset?: Preset<Args>) {
+  constructor(client: Store, given: WebOptions<Args>) {
     requirePolicy(given);
     const { address, ...options } = given;
     if (!options.key && !address) throw new TypeError("the middleware needs the option key or address");
     this.#limiter = new Limiter(client, options, address);
     this.#onDenied = options.onDenied;
-    this.#preset = preset;
   }
 
   async serve(request: Request, args: Args, handler: Handler): Promise<Answer> {
@@ -60,11 +56,9 @@ export class Wrapper<Args extends [object, ...unknown[]]> {
       original.body?.cancel(signal.reason).catch(() => {});
       return this.#refuse(LEFT, args);
     }
-    const missing = stack.headers.missingFrom(original.headers);
-    if (Object.keys(missing).length === 0) return original;
-    const response = copyOf(original); // it may be shared, and the headers of fetch() and redirect() are immutable
+    const response = copyOf(original); // a cache may share it, and the headers of fetch() and redirect() are immutable
     const { headers } = response;
-    setHeaders(missing, (name) => headers.get(name), (name, value) => headers.set(name, value));
+    setHeaders(stack.headers.flush(), (name) => headers.get(name), (name, value) => headers.set(name, value));
     return response;
   }
 
@@ -87,7 +81,6 @@ export class Wrapper<Args extends [object, ...unknown[]]> {
     this.#serving.add(stack);
     Reflect.set(args[0], STACK, stack);
     stack.running.push(...stack.charges.splice(0));
-    this.#preset?.(stack.headers.flush(), ...args);
     return charge ? run(charge, stack, request, handler) : handler();
   }
 
