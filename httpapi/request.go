@@ -63,7 +63,7 @@ func (r *request) release() { r.handler.entryPoint.Release(r.Caller(), r.reserve
 // releaseSurplus gives back what a small request no longer needs once it is decoded to b. Otherwise, the takes that
 // wait in an outage would fill the caller's share, and later ones would never reach their outage fallback.
 func (r *request) releaseSurplus(b *wire.Batch) {
-	if r.reserved != fairshare.RequestBytes || r.route.Name == "take-batch" || r.route.Name == "batch" {
+	if r.reserved != fairshare.RequestBytes || r.route.Name == "take-batch" || r.route.Name == "mixed-batch" {
 		return
 	}
 	r.reserved = limiter.WaitingBytes(b)

@@ -62,7 +62,7 @@ var boundedRoutes = []Route{
 	opRoute("take", "POST /v1/take?deny_status", wire.Take),
 	route("check", "GET "+checkPath+"{policy}?deny_status", take, namespaced, (*Handler).check).alsoAtEdge(), // any method
 	route("take-batch", "POST /v1/take/batch", take, namespaced, (*Handler).takeBatch).alsoAtEdge(),
-	route("batch", "POST /v1/batch", takeOrRead, namespaced, (*Handler).mixedBatch).alsoAtEdge(),
+	route("mixed-batch", "POST /v1/batch", takeOrRead, namespaced, (*Handler).mixedBatch).alsoAtEdge(),
 	opRoute("peek", "POST /v1/peek?consistency&held&after_ms", wire.Peek),
 	opRoute("refund", "POST /v1/refund", wire.Refund),
 	opRoute("reset", "POST /v1/reset", wire.Reset),

@@ -47,7 +47,7 @@ func (node *testNode) callRoute(r Route, policy string, headers ...string) respo
 		body = fmt.Sprintf(`{"policy":%q,"key":"k","id":"g"}`, policy)
 	case "pause":
 		body = fmt.Sprintf(`{"policy":%q,"key":"k","duration":"1s"}`, policy)
-	case "batch":
+	case "mixed-batch":
 		body = fmt.Sprintf(`{"requests":[{"op":"peek","policy":%q,"key":"k"}]}`, policy)
 	case "take-batch":
 		body = `{"requests":[` + body + `]}`

@@ -130,13 +130,14 @@ func inGo(ctx context.Context, w *world, c call, key string) error {
 }
 
 func inJSON(ctx context.Context, w *world, c call, key string) error {
-	var hold struct {
+	var result struct {
+		Allowed     bool   `json:"allowed"`
 		Reservation string `json:"reservation_id"`
 		Permit      string `json:"permit_id"`
 	}
 	post := func(path, body string) error {
-		reply, err := send(ctx, http.MethodPost, w.node.URL()+"/v1/"+path, body, "", c.status())
-		return cmp.Or(err, json.Unmarshal(reply, &hold))
+		reply, err := send(ctx, http.MethodPost, w.node.URL()+"/v1/"+path, body, "", http.StatusOK)
+		return cmp.Or(err, json.Unmarshal(reply, &result))
 	}
 	fields := fmt.Sprintf(`"policy":%q,"key":%q`, c.Policy, key)
 	switch {
@@ -144,16 +145,19 @@ func inJSON(ctx context.Context, w *world, c call, key string) error {
 		if err := post("reservations", "{"+fields+`,"cost":2}`); err != nil {
 			return err
 		}
-		return post("reservations/"+hold.Reservation+"/commit", `{"cost":1}`)
+		return post("reservations/"+result.Reservation+"/commit", `{"cost":1}`)
 	case c.Op == "permit":
 		if err := post("permits", "{"+fields+"}"); err != nil {
 			return err
 		}
-		return post("permits/"+hold.Permit+"/release", "")
+		return post("permits/"+result.Permit+"/release", "")
 	case c.Also != "":
 		fields += fmt.Sprintf(`,"also":[{"policy":%q,"key":%q}]`, c.Also, key)
 	}
-	return post(c.Op, "{"+fields+"}")
+	if err := post(c.Op, "{"+fields+"}"); err != nil || c.Op != "take" {
+		return err
+	}
+	return c.expect(result.Allowed)
 }
 
 func inCheck(ctx context.Context, w *world, c call, key string) error {
