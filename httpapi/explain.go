@@ -44,12 +44,11 @@ func (h *Handler) explainTake(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	clusterEnforcement := h.Catalog.CatalogView().Enforcement.Enforcement
-	enforcement := policy.MoreLenient(p.Doc.Enforcement, clusterEnforcement)
-	if req.Fallback && enforcement == api.EnforcementEnforce && billsFallbacks(&p.Doc) {
+	if req.Fallback && billsFallbacks(&p.Doc) {
 		return api.NewProblem(api.KeyRequired, "policy %q has keep, so a request without a key would be billed to its "+
 			"address; put the rate limit after authentication, or add an anonymous section to the policy", name)
 	}
+	clusterEnforcement := h.Catalog.CatalogView().Enforcement.Enforcement
 	var own *policy.Set // replies lack the headroom and the overage
 	if set, ok := h.Catalog.CatalogView().LimitSet(res.set.Policy); ok {
 		own = set.ForKey(*req.Key)
@@ -65,8 +64,9 @@ func (h *Handler) explainTake(w http.ResponseWriter, r *request) error {
 	}
 	out := api.Explanation{
 		State: res.stateWithUsed(), Cost: cost, Binding: res.set.Limits[res.BindingIndex].Name,
-		PolicyEnforcement: p.Doc.Enforcement, ClusterEnforcement: clusterEnforcement, Enforcement: enforcement,
-		Slot: res.set.Slot(*req.Key), Shard: res.Commit.Shard, Headers: p.Doc.Headers, Check: p.Doc.Check,
+		PolicyEnforcement: p.Doc.Enforcement, ClusterEnforcement: clusterEnforcement,
+		Enforcement: policy.MoreLenient(p.Doc.Enforcement, clusterEnforcement),
+		Slot:        res.set.Slot(*req.Key), Shard: res.Commit.Shard, Headers: p.Doc.Headers, Check: p.Doc.Check,
 	}
 	out.Passes = out.RetryAfterMS == 0 && !exceedsBurst
 	switch last := out.Limits[len(out.Limits)-1]; last.Name {
@@ -104,10 +104,10 @@ func (h *Handler) explainTake(w http.ResponseWriter, r *request) error {
 	return respondOK(w, out)
 }
 
-// billsFallbacks reports whether a policy bills anonymous takes like a customer's.
+// billsFallbacks reports whether a policy bills anonymous takes like a customer's. A policy on trial rejects nothing.
 func billsFallbacks(p *api.Policy) bool {
 	isBilled := slices.ContainsFunc(p.Limits, func(l api.Limit) bool { return l.Keep > 0 })
-	return isBilled && p.Anonymous == nil
+	return isBilled && p.Anonymous == nil && p.Enforcement == api.EnforcementEnforce
 }
 
 // lowerHeadroom corrects the headroom of the limit with credits, which shrinks as takes with priority use it. It is what a peek with

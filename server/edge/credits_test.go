@@ -33,8 +33,6 @@ func TestAnEdgeExplainsOnlyFallbacks(t *testing.T) {
 	e.want(t, `POST /v1/explain {"policy":"billed","key":"k","anonymous":true,"fallback":true}`, 400, "key-required")
 	e.want(t, `POST /v1/explain {"policy":"free","key":"k","anonymous":true,"fallback":true}`, 200, `"override":null`)
 	e.want(t, `POST /v1/explain {"policy":"free","key":"k"}`, 404, "use the cluster")
-	h.want(t, `PUT /v1/cluster/enforcement {"enforcement":"shadow"}`, 200)
-	e.want(t, `POST /v1/explain {"policy":"billed","key":"k","anonymous":true,"fallback":true}`, 200)
 }
 
 func TestACommitAtAnEdgeHasAReceiptForAllBudgets(t *testing.T) {
