@@ -43,23 +43,48 @@ def test_flask_limiter_follows_the_policy(endpoints, policy):
 
 
 @pytest.mark.parametrize(
-    ("policies", "swallow_errors", "want"),
-    [([], False, [500, 500, 429]), ([], True, [200, 200, 429]), (["2/1 minute"], False, [200, 200, 429])],
+    ("policies", "options", "want"),
+    [
+        ([], {}, [500, 429, 429]),
+        ([], {"swallow_errors": True}, [200, 429, 429]),
+        ([], {"headers_enabled": True}, [500, 429, 429]),
+        (["2/1 minute"], {}, [200, 200, 429]),
+    ],
 )
-def test_two_limits_share_a_policy_only_on_request(endpoints, policy, caplog, policies, swallow_errors, want):
+@pytest.mark.parametrize("deduct_when", [None, lambda response: response.status_code == 200])
+def test_two_limits_share_a_policy_only_on_request(
+    client, endpoints, policy, caplog, policies, options, want, deduct_when
+):
     app, p = flask.Flask(__name__), policy(2)
-    options = {"storage_options": {"policies": dict.fromkeys(policies, p)}, "swallow_errors": swallow_errors}
-    limiter = Limiter(lambda: "ann", app=app, default_limits=["100/minute"], storage_uri=uri(endpoints, p), **options)
+    options = options | {"storage_uri": uri(endpoints, p), "storage_options": {"policies": dict.fromkeys(policies, p)}}
+    limiter = Limiter(lambda: "ann", app=app, default_limits=["100/minute"], **options)
     app.get("/", endpoint="home")(lambda: "hello")
 
     @app.get("/login")
-    @limiter.limit("2/minute")
+    @limiter.limit("2/minute", deduct_when=deduct_when)
     def login():
         return "hello"
 
     statuses = [app.test_client().get(path).status_code for path in ["/", "/login", "/login", "/login", "/"]]
     assert statuses == [200, *want, 200]
     assert ('{"policies": {"100/1 minute": "POLICY", "2/1 minute": "POLICY"}}' in caplog.text) == (not policies)
+    assert client.peek(p, "LIMITER/ann/login/2/1/minute").remaining == (0 if policies else 2)
+
+
+@pytest.mark.parametrize("option", ["swallow_errors", "in_memory_fallback_enabled"])
+def test_an_unmapped_limit_doesnt_lift_a_mapped_one(endpoints, policy, option):
+    app = flask.Flask(__name__)
+    storage = {"storage_uri": uri(endpoints, policy(100)), "storage_options": {"policies": {"50/minute": policy(5)}}}
+    limiter = Limiter(lambda: "ann", app=app, default_limits=["100/minute"], **storage, **{option: True})
+    app.get("/", endpoint="home")(lambda: "hello")
+
+    @app.get("/login")
+    @limiter.limit("30/second;50/minute")
+    def login():
+        return "hello"
+
+    assert app.test_client().get("/").status_code == 200
+    assert sum(app.test_client().get("/login").status_code == 200 for _ in range(20)) <= 5
 
 
 @pytest.mark.parametrize("prefix", ["", "shop"])
