@@ -215,7 +215,7 @@ func startGateway(t *testing.T, c *cluster, otherRedis string) *gateway {
 		"pom.xml":            source("pom.xml"),
 		"application.yml":    settings + routes,
 		"Gateway.java":       replace(t, source("Gateway.java"), "// SNIPPETS", snippets),
-		"PolicyLimiter.java": "package gateway;\n" + pageFile(t, "PolicyLimiter.java"),
+		"PolicyLimiter.java": "package gateway;\n" + testutil.ReadFile(t, "../../examples/spring/PolicyLimiter.java"),
 		"hosts":              "127.0.0.1 localhost " + hostname + "\n", // so Java asks no name server
 	} {
 		testutil.Must(t, os.WriteFile(dir+"/"+name, []byte(text), 0o600))

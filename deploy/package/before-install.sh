@@ -16,7 +16,7 @@ would fail at its next restart. The include can open password-protected pages, a
 4. In nginx, point proxy_pass at the edge, set X-Forwarded-For, and remove the lines that the include needed.
 5. Delete /etc/nginx/rlstore and /etc/nginx/rlstore-cluster.conf, run 'nginx -t' and reload nginx.
 
-See https://github.com/rlstore/rlstore/blob/main/docs/edge-proxy.md#move-from-the-nginx-include
+See https://github.com/rlstore/rlstore/blob/main/CHANGELOG.md#move-from-the-nginx-include
 END
 		exit 1
 	esac
