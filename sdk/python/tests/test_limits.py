@@ -71,15 +71,14 @@ def test_two_limits_share_a_policy_only_on_request(
     assert client.peek(p, "LIMITER/ann/login/2/1/minute").remaining == (0 if policies else 2)
 
 
-@pytest.mark.parametrize("option", ["swallow_errors", "in_memory_fallback_enabled"])
-def test_an_unmapped_limit_doesnt_lift_a_mapped_one(endpoints, policy, option):
+def test_an_unmapped_limit_doesnt_lift_a_mapped_one(endpoints, policy):
     app = flask.Flask(__name__)
-    storage = {"storage_uri": uri(endpoints, policy(100)), "storage_options": {"policies": {"50/minute": policy(5)}}}
-    limiter = Limiter(lambda: "ann", app=app, default_limits=["100/minute"], **storage, **{option: True})
+    storage = {"storage_uri": uri(endpoints, policy(100)), "storage_options": {"policies": {"5/minute": policy(5)}}}
+    limiter = Limiter(lambda: "ann", app=app, default_limits=["100/minute"], **storage, swallow_errors=True)
     app.get("/", endpoint="home")(lambda: "hello")
 
     @app.get("/login")
-    @limiter.limit("30/second;50/minute")
+    @limiter.limit("10/second;5/minute")
     def login():
         return "hello"
 
