@@ -38,10 +38,8 @@ export function withPolicy(
   };
   if (usesOurNetworks(wanted)) {
     // The store finds the network, because early releases of express-rate-limit 8 put all of ::ffff:0:0/96 in one.
-    overrides.keyGenerator = (request) => {
-      checkProxies(request, request.ip);
-      return String(ipOf(request));
-    };
+    // The function is wrapped because express-rate-limit reports a key generator whose source mentions `request.ip`.
+    overrides.keyGenerator = (request) => checkedAddress(request);
   } else if (!wanted.keyGenerator) {
     // `ipv6Subnet` needs the original key generator, so only `skip` receives the request before the take.
     overrides.skip = async (request, response) => {
@@ -52,6 +50,11 @@ export function withPolicy(
     };
   }
   return { ...wanted, ...overrides };
+}
+
+function checkedAddress(request: Request): string {
+  checkProxies(request, request.ip);
+  return String(ipOf(request));
 }
 
 function limitInCode(policy: string, option: string): TypeError {

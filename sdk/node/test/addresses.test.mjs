@@ -144,6 +144,12 @@ test("express-rate-limit options beside withPolicy neither trigger nor disable t
   }
 });
 
+test("express-rate-limit reports no misconfiguration in withPolicy's options", (t) => {
+  const errors = t.mock.method(console, "error", () => {});
+  expressRateLimit(withPolicy(recorder(), "api"));
+  assert.deepEqual(errors.mock.calls, []);
+});
+
 test("hono: only requests that would share a proxy's bucket fail", async (t) => {
   const client = recorder();
   const address = (c) => c.req.header("X-Real-IP") ?? c.env.incoming.socket.remoteAddress;
