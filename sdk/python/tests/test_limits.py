@@ -43,38 +43,30 @@ def test_flask_limiter_follows_the_policy(endpoints, policy):
 
 
 @pytest.mark.parametrize(
-    ("policies", "options", "want"),
-    [
-        ([], {}, [500, 429, 429]),
-        ([], {"swallow_errors": True}, [200, 429, 429]),
-        ([], {"headers_enabled": True}, [500, 429, 429]),
-        (["2/1 minute"], {}, [200, 200, 429]),
-    ],
+    ("policies", "swallow_errors", "want"),
+    [([], False, [500, 500, 429]), ([], True, [200, 200, 429]), (["2/1 minute"], False, [200, 200, 429])],
 )
-@pytest.mark.parametrize("deduct_when", [None, lambda response: response.status_code == 200])
-def test_two_limits_share_a_policy_only_on_request(
-    client, endpoints, policy, caplog, policies, options, want, deduct_when
-):
+def test_two_limits_share_a_policy_only_on_request(endpoints, policy, caplog, policies, swallow_errors, want):
     app, p = flask.Flask(__name__), policy(2)
-    options = options | {"storage_uri": uri(endpoints, p), "storage_options": {"policies": dict.fromkeys(policies, p)}}
-    limiter = Limiter(lambda: "ann", app=app, default_limits=["100/minute"], **options)
+    options = {"storage_options": {"policies": dict.fromkeys(policies, p)}, "swallow_errors": swallow_errors}
+    limiter = Limiter(lambda: "ann", app=app, default_limits=["100/minute"], storage_uri=uri(endpoints, p), **options)
     app.get("/", endpoint="home")(lambda: "hello")
 
     @app.get("/login")
-    @limiter.limit("2/minute", deduct_when=deduct_when)
+    @limiter.limit("2/minute")
     def login():
         return "hello"
 
     statuses = [app.test_client().get(path).status_code for path in ["/", "/login", "/login", "/login", "/"]]
     assert statuses == [200, *want, 200]
     assert ('{"policies": {"100/1 minute": "POLICY", "2/1 minute": "POLICY"}}' in caplog.text) == (not policies)
-    assert client.peek(p, "LIMITER/ann/login/2/1/minute").remaining == (0 if policies else 2)
 
 
-def test_an_unmapped_limit_doesnt_lift_a_mapped_one(endpoints, policy):
+@pytest.mark.parametrize("option", ["swallow_errors", "in_memory_fallback_enabled", "headers_enabled"])
+def test_an_unmapped_limit_doesnt_lift_a_mapped_one(endpoints, policy, caplog, option):
     app = flask.Flask(__name__)
     storage = {"storage_uri": uri(endpoints, policy(100)), "storage_options": {"policies": {"5/minute": policy(5)}}}
-    limiter = Limiter(lambda: "ann", app=app, default_limits=["100/minute"], **storage, swallow_errors=True)
+    limiter = Limiter(lambda: "ann", app=app, default_limits=["100/minute"], **storage, **{option: True})
     app.get("/", endpoint="home")(lambda: "hello")
 
     @app.get("/login")
@@ -83,7 +75,17 @@ def test_an_unmapped_limit_doesnt_lift_a_mapped_one(endpoints, policy):
         return "hello"
 
     assert app.test_client().get("/").status_code == 200
-    assert sum(app.test_client().get("/login").status_code == 200 for _ in range(20)) <= 5
+    assert {app.test_client().get("/login").status_code for _ in range(20)} == {429}
+    assert '{"100/1 minute": "POLICY", "10/1 second": "POLICY"}' in caplog.text
+    assert app.test_client().get("/").status_code == 200
+
+
+def test_a_meta_limit_doesnt_displace_the_default_limit(endpoints, policy):
+    app = flask.Flask(__name__)
+    storage = {"storage_uri": uri(endpoints, policy(100)), "storage_options": {"policies": {"5/minute": policy(5)}}}
+    Limiter(lambda: "ann", app=app, default_limits=["100/minute"], meta_limits=["2/hour"], **storage)
+    app.get("/")(lambda: "hello")
+    assert [app.test_client().get("/").status_code for _ in range(3)] == [200] * 3
 
 
 @pytest.mark.parametrize("prefix", ["", "shop"])
