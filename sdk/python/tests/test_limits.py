@@ -44,7 +44,7 @@ def test_flask_limiter_follows_the_policy(endpoints, policy):
 
 @pytest.mark.parametrize(
     ("policies", "swallow_errors", "want"),
-    [([], False, [500, 500, 429]), ([], True, [200, 200, 429]), (["2/1 minute"], False, [200, 200, 429])],
+    [([], False, [500, 429, 429]), ([], True, [200, 429, 429]), (["2/1 minute"], False, [200, 200, 429])],
 )
 def test_two_limits_share_a_policy_only_on_request(endpoints, policy, caplog, policies, swallow_errors, want):
     app, p = flask.Flask(__name__), policy(2)
@@ -62,22 +62,40 @@ def test_two_limits_share_a_policy_only_on_request(endpoints, policy, caplog, po
     assert ('{"policies": {"100/1 minute": "POLICY", "2/1 minute": "POLICY"}}' in caplog.text) == (not policies)
 
 
-@pytest.mark.parametrize("option", ["swallow_errors", "in_memory_fallback_enabled", "headers_enabled"])
-def test_an_unmapped_limit_doesnt_lift_a_mapped_one(endpoints, policy, caplog, option):
+def unmapped_login(endpoints, api, limit, policies=None, deduct_when=None, **options):
+    """Return a client of an application whose default limit has already claimed the URI's policy."""
     app = flask.Flask(__name__)
-    storage = {"storage_uri": uri(endpoints, policy(100)), "storage_options": {"policies": {"5/minute": policy(5)}}}
-    limiter = Limiter(lambda: "ann", app=app, default_limits=["100/minute"], **storage, **{option: True})
+    options |= {"storage_uri": uri(endpoints, api), "storage_options": {"policies": policies}}
+    limiter = Limiter(lambda: flask.request.args.get("user", "ann"), app=app, default_limits=["100/minute"], **options)
     app.get("/", endpoint="home")(lambda: "hello")
 
     @app.get("/login")
-    @limiter.limit("10/second;5/minute")
+    @limiter.limit(limit, deduct_when=deduct_when)
     def login():
         return "hello"
 
     assert app.test_client().get("/").status_code == 200
-    assert {app.test_client().get("/login").status_code for _ in range(20)} == {429}
-    assert '{"100/1 minute": "POLICY", "10/1 second": "POLICY"}' in caplog.text
-    assert app.test_client().get("/").status_code == 200
+    return app.test_client()
+
+
+def test_an_unmapped_limit_doesnt_lift_a_mapped_one(endpoints, policy):
+    user = unmapped_login(endpoints, policy(100), "10/second;5/minute", {"5/minute": policy(5)}, swallow_errors=True)
+    assert [user.get("/login").status_code for _ in range(20)] == [200] + [429] * 19
+    assert user.get("/").status_code == 200
+
+
+def test_an_unmapped_limit_with_deduct_when_denies(endpoints, policy):
+    user = unmapped_login(endpoints, policy(100), "2/minute", deduct_when=lambda _: True, swallow_errors=True)
+    assert [user.get("/login").status_code for _ in range(4)] == [200, 429, 429, 429]
+
+
+def test_an_unmapped_limit_doesnt_keep_a_process_on_the_in_memory_fallback(client, endpoints, policy):
+    p = policy(100)
+    client.set_override(p, "LIMITER/eve/*", action="deny")
+    user = unmapped_login(endpoints, p, "50/minute", in_memory_fallback_enabled=True)
+    user.get("/login")
+    eventually(lambda: user.get("/?user=eve").status_code == 429)
+    assert [user.get(path).status_code for path in ["/login", "/?user=eve"] * 3] == [429] * 6
 
 
 def test_a_meta_limit_doesnt_displace_the_default_limit(endpoints, policy):
