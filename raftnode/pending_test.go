@@ -137,3 +137,16 @@ func TestAnInterruptedRestoreBlocksNoSplit(t *testing.T) {
 		c.wantTokens(10, 10)
 	}
 }
+
+// A status reads the catalog once, and a split can finish before it has described the shards.
+func TestAStatusListsOnlyTheShardsOfItsView(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 1)
+	before := c.nodes[0].CatalogView()
+	c.mustChange(splitTo(before.Shards() + 1))
+	c.awaitShards(before.Shards() + 1)
+	catalog, err := c.nodes[0].groups.Catalog()
+	testutil.Must(t, err)
+	shards, _ := catalog.ShardStatuses(before)
+	testutil.Equal(t, "the shards, with the catalog", len(shards), before.Shards()+1)
+}

@@ -57,7 +57,7 @@ func (gs *Groups) membership(id uint32) peers.ReplicaStatus {
 
 // ShardStatuses returns the last known state of all groups. Unless moving is true, the members in it are final.
 func (c *Catalog) ShardStatuses(view *catalogfsm.View) (shards []api.ShardStatus, moving bool) {
-	for id := range c.groups.Count() {
+	for id := range c.groups.countIn(view) { // a newer view may have a shard that this one can't describe
 		known := c.groups.membership(id) // only once, as it can change at any time
 		shards = append(shards, c.groups.shardStatus(id, known, assignedNodes(view, id)))
 		moving = moving || !c.isInPlace(view, id, known)
