@@ -234,10 +234,12 @@ func TestAClientSaysHowMuchUsageItCouldNotReport(t *testing.T) {
 					l.connectTo(strings.TrimPrefix(h.url, "http://")), client.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
 				testutil.Must(t, err)
 				defer c.Close()
+				var taken int64
 				testutil.Eventually(t, "memory decides", func() bool {
 					for range 20 {
 						d, err := c.Take(t.Context(), source, name, 1)
 						testutil.Must(t, err)
+						taken++
 						if d.Source == source {
 							return true
 						}
@@ -248,9 +250,12 @@ func TestAClientSaysHowMuchUsageItCouldNotReport(t *testing.T) {
 					testutil.Must(t, h.admin.RevokeToken(t.Context(), name))
 				}
 				c.Close()
+				list, err := h.admin.Usage(t.Context(), api.UsageQuery{Policy: source, Key: name})
+				testutil.Must(t, err)
 				if fault == "none" {
+					testutil.Equal(t, "the usage", list.Usage[0].Used, taken)
 					testutil.Equal(t, "a warning", strings.Contains(log.String(), "could not report"), false)
-				} else {
+				} else if list.Usage[0].Used < taken { // a soft key's first sync has a random delay, and may precede the fault
 					testutil.Contains(t, "the log", log.String(), "could not report", "policy="+source+" tokens=1\n")
 				}
 			})
