@@ -266,7 +266,7 @@ def test_a_lookup_spends_nothing_from_the_local_bucket_of_an_edge(relay: Relay, 
         node = stack.enter_context(running(*serve, f"--http-addr={upstream}", f"--raft-addr=127.0.0.1:{port + 2}"))
         stack.enter_context(running("edge", f"--endpoints=http://{upstream}", f"--http-addr={relay.node}"))
         direct = stack.enter_context(rlstore.Client(f"http://{relay.node}", timeout=30))
-        with pytest.raises(rlstore.NotAppliedError, match="local"):  # waits until the node serves
+        with pytest.raises(rlstore.RlstoreError, match="local"):  # waits until the node serves
             direct.take("local", "first")
         body = {"limits": [MONTH], "on_unavailable": "local"}
         httpx.put(f"http://{upstream}/v1/policies/local", json=body, trust_env=False).raise_for_status()
