@@ -255,7 +255,7 @@ func TestAClientSaysHowMuchUsageItCouldNotReport(t *testing.T) {
 				if fault == "none" {
 					testutil.Equal(t, "the usage", list.Usage[0].Used, taken)
 					testutil.Equal(t, "a warning", strings.Contains(log.String(), "could not report"), false)
-				} else if list.Usage[0].Used < taken { // a soft key's first sync has a random delay, and may precede the fault
+				} else if source == "lease" || list.Usage[0].Used < taken { // a soft key's random first sync may precede the fault
 					testutil.Contains(t, "the log", log.String(), "could not report", "policy="+source+" tokens=1\n")
 				}
 			})

@@ -84,9 +84,12 @@ def test_an_unmapped_limit_doesnt_lift_a_mapped_one(endpoints, policy):
     assert user.get("/").status_code == 200
 
 
-def test_an_unmapped_limit_with_deduct_when_denies(endpoints, policy):
-    user = unmapped_login(endpoints, policy(100), "2/minute", deduct_when=lambda _: True, swallow_errors=True)
+def test_an_unmapped_limit_with_deduct_when_denies(endpoints, policy, caplog):
+    user = unmapped_login(
+        endpoints, policy(100), "2/minute", deduct_when=lambda r: r.status_code == 200, swallow_errors=True
+    )
     assert [user.get("/login").status_code for _ in range(4)] == [200, 429, 429, 429]
+    assert caplog.text.count("denying a request") == 3
 
 
 def test_an_unmapped_limit_doesnt_keep_a_process_on_the_in_memory_fallback(client, endpoints, policy):
@@ -98,7 +101,7 @@ def test_an_unmapped_limit_doesnt_keep_a_process_on_the_in_memory_fallback(clien
     assert [user.get(path).status_code for path in ["/login", "/?user=eve"] * 3] == [429] * 6
 
 
-def test_a_meta_limit_doesnt_displace_the_default_limit(endpoints, policy):
+def test_checking_a_meta_limit_doesnt_claim_the_policy(endpoints, policy):
     app = flask.Flask(__name__)
     storage = {"storage_uri": uri(endpoints, policy(100)), "storage_options": {"policies": {"5/minute": policy(5)}}}
     Limiter(lambda: "ann", app=app, default_limits=["100/minute"], meta_limits=["2/hour"], **storage)
