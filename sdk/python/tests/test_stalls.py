@@ -258,6 +258,12 @@ def test_a_lookup_takes_no_permit_of_a_policy_that_counts_nothing_else(
         assert client.peek(slots, "k").remaining == 1
 
 
+def is_ready(address: str) -> bool:
+    with contextlib.suppress(httpx.TransportError):
+        return httpx.get(f"http://{address}/readyz", trust_env=False).is_success
+    return False
+
+
 def test_a_lookup_spends_nothing_from_the_local_bucket_of_an_edge(relay: Relay, tmp_path: Any) -> None:
     port = free_ports(3)
     upstream, relay.node = f"127.0.0.1:{port}", f"127.0.0.1:{port + 1}"
@@ -266,7 +272,8 @@ def test_a_lookup_spends_nothing_from_the_local_bucket_of_an_edge(relay: Relay, 
         node = stack.enter_context(running(*serve, f"--http-addr={upstream}", f"--raft-addr=127.0.0.1:{port + 2}"))
         stack.enter_context(running("edge", f"--endpoints=http://{upstream}", f"--http-addr={relay.node}"))
         direct = stack.enter_context(rlstore.Client(f"http://{relay.node}", timeout=30))
-        with pytest.raises(rlstore.RlstoreError, match="local"):  # waits until the node serves
+        eventually(lambda: is_ready(upstream) and is_ready(relay.node))
+        with pytest.raises(rlstore.NotAppliedError, match="local"):
             direct.take("local", "first")
         body = {"limits": [MONTH], "on_unavailable": "local"}
         httpx.put(f"http://{upstream}/v1/policies/local", json=body, trust_env=False).raise_for_status()
