@@ -30,8 +30,8 @@ race soakrace: export GORACE = atexit_sleep_ms=0
 # Most heaps in tests are tiny, so by default the garbage collector would run all the time.
 unit nodes repeat guarantees race cluster tagged docs long soakrace: export GOGC = 300
 # Compiling takes much of the time. It is faster with less garbage collection, and without data for debuggers. Inlining
-# doubles the time for go-redis, which rlstore itself doesn't use.
-FAST_BUILDS = '-toolexec=env GOGC=400' -gcflags=all=-dwarf=false '-gcflags=github.com/redis/go-redis/...=-dwarf=false -l'
+# doubles the time for go-redis, which rlstore itself doesn't use. With -trimpath, all checkouts share compiled packages.
+FAST_BUILDS = -trimpath '-toolexec=env GOGC=400' -gcflags=all=-dwarf=false '-gcflags=github.com/redis/go-redis/...=-dwarf=false -l'
 # git refuses a clone of another user, as in a container, and Go would then fail to note the revision in the program.
 NO_REVISION = $(shell git rev-parse HEAD >/dev/null 2>&1 || echo -buildvcs=false)
 ifeq ($(findstring -toolexec,$(GOFLAGS)),)
