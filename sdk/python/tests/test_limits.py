@@ -1,3 +1,5 @@
+import contextlib
+
 import flask
 import httpx
 import limits
@@ -5,6 +7,7 @@ import pytest
 from conftest import eventually
 from flask_limiter import Limiter
 from flask_limiter.util import get_remote_address
+from limits.errors import ConfigurationError
 from limits.storage import storage_from_string
 
 import rlstore.limits
@@ -62,8 +65,8 @@ def test_two_limits_share_a_policy_only_on_request(endpoints, policy, caplog, po
     assert ('{"policies": {"100/1 minute": "POLICY", "2/1 minute": "POLICY"}}' in caplog.text) == (not policies)
 
 
-def unmapped_login(endpoints, api, limit, policies=None, deduct_when=None, **options):
-    """Return a client of an application whose default limit has already claimed the URI's policy."""
+def unmapped_login(endpoints, api, limit, policies=None, deduct_when=None, first="/", **options):
+    """Return a client of an application with a default limit and a login limit that has served one request."""
     app = flask.Flask(__name__)
     options |= {"storage_uri": uri(endpoints, api), "storage_options": {"policies": policies}}
     limiter = Limiter(lambda: flask.request.args.get("user", "ann"), app=app, default_limits=["100/minute"], **options)
@@ -74,12 +77,59 @@ def unmapped_login(endpoints, api, limit, policies=None, deduct_when=None, **opt
     def login():
         return "hello"
 
-    assert app.test_client().get("/").status_code == 200
+    assert app.test_client().get(first).status_code == 200
     return app.test_client()
 
 
+@pytest.mark.parametrize("first", ["/", "/login"])
+def test_the_default_limit_keeps_the_policy_whichever_request_is_first(endpoints, policy, first):
+    user = unmapped_login(endpoints, policy(3), "5/minute", first=first)
+    assert [user.get("/?user=bob").status_code for _ in range(4)] == [200, 200, 200, 429]
+    assert [user.get("/login").status_code for _ in range(2)] == [500, 429]
+    assert user.get("/").status_code == 200
+
+
+@pytest.mark.parametrize("order", [1, -1])
+@pytest.mark.parametrize("pair", [("10/second", "500/hour"), ("5/minute", "9/2 minutes"), ("60/minute", "1/second")])
+def test_the_highest_rate_keeps_the_policy(endpoints, policy, pair, order):
+    limiter = limits.strategies.FixedWindowRateLimiter(storage_from_string(uri(endpoints, policy(9))))
+    higher, lower = items = [limits.parse(limit) for limit in pair]
+    for item in items[::order]:
+        with contextlib.suppress(ConfigurationError):
+            limiter.hit(item, "k")
+    with contextlib.suppress(ConfigurationError):
+        assert not limiter.hit(lower, "k")
+    assert (limiter.hit(higher, "k"), limiter.hit(lower, "k"), limiter.test(lower, "k")) == (True, False, False)
+
+
+@pytest.mark.parametrize("first", ["/", "/login"])
+@pytest.mark.parametrize("deduct_when", [None, lambda _: True], ids=["hit", "test"])
+@pytest.mark.parametrize("enforcement", ["shadow", "off"])
+def test_an_unmapped_limit_only_warns_without_enforcement(endpoints, policy, caplog, enforcement, deduct_when, first):
+    p = policy(2, enforcement=enforcement)
+    user = unmapped_login(endpoints, p, "5/minute", deduct_when=deduct_when, first=first, headers_enabled=True)
+    assert [user.get(path).status_code for path in ["/", "/login"] * 3] == [200] * 6
+    assert '"100/1 minute" and "5/1 minute" both use policy' in caplog.text
+
+
+@pytest.mark.parametrize("deduct_when", [None, lambda _: True], ids=["hit", "test"])
+def test_turning_enforcement_off_lifts_the_denial_of_an_unmapped_limit(endpoints, policy, deduct_when):
+    p = policy(100)
+    user = unmapped_login(endpoints, p, "5/minute", deduct_when=deduct_when, swallow_errors=True)
+    assert [user.get("/login").status_code for _ in range(2)] == [200, 429]
+    body = {"limits": [{"rate": 1, "per": "24h", "burst": 100}], "enforcement": "off"}
+    httpx.put(f"{endpoints[0]}/v1/policies/{p}", json=body, trust_env=False).raise_for_status()
+    eventually(lambda: user.get("/login").status_code == 200)
+
+
+def test_an_unmapped_limit_denies_although_the_policy_has_overage(endpoints, policy):
+    month = {"algorithm": "fixed_window", "rate": 1, "per": "month", "keep": 1, "overage": True}
+    user = unmapped_login(endpoints, policy(month), "5/minute")
+    assert [user.get(path).status_code for path in ["/login", "/login", "/"]] == [500, 429, 200]
+
+
 def test_an_unmapped_limit_doesnt_lift_a_mapped_one(endpoints, policy):
-    user = unmapped_login(endpoints, policy(100), "10/second;5/minute", {"5/minute": policy(5)}, swallow_errors=True)
+    user = unmapped_login(endpoints, policy(100), "1/second;5/minute", {"5/minute": policy(5)}, swallow_errors=True)
     assert [user.get("/login").status_code for _ in range(20)] == [200] + [429] * 19
     assert user.get("/").status_code == 200
 

@@ -36,3 +36,14 @@ def test_retry_after_fits_the_cost(endpoints, policy, route, burst, cost, days):
         *allowed, denied = [user.get("/") for _ in range(burst // cost + 1)]
     assert {r.status_code for r in allowed} == {200} and denied.status_code == 429
     assert int(denied.headers["Retry-After"]) == pytest.approx(days * 86400, abs=100)
+
+
+@pytest.mark.parametrize(("enforcement", "logins"), [("enforce", [500, 429]), ("shadow", [200, 200])])
+def test_an_unmapped_login_doesnt_deny_other_routes(endpoints, policy, enforcement, logins):
+    app = fastapi.FastAPI()
+    limiter = slowapi.Limiter(lambda: "ann", storage_uri=uri(endpoints, policy(9, enforcement=enforcement)))
+    app.get("/")(limiter.limit("100/minute")(plain))
+    app.get("/login")(limiter.limit("5/minute")(awaited))
+    with TestClient(app, raise_server_exceptions=False) as user:
+        got = [user.get(path).status_code for path in ["/login", "/", "/login", "/login", "/"]]
+    assert got == [200, 200, *logins, 200]
