@@ -9,9 +9,12 @@ import threading
 from types import SimpleNamespace
 
 import flask
+import flask_caching
+import flask_restx
 import pytest
-from werkzeug.exceptions import NotFound
+from werkzeug.exceptions import HTTPException, NotFound
 
+import rlstore
 from rlstore.flask import rate_limit
 from rlstore.wsgi import RateLimitMiddleware
 
@@ -264,6 +267,68 @@ def test_outer_decorators_neither_marshal_nor_cache_a_denial(app, client, policy
 
     assert statuses(app, ["/a", "/b", "/b?user=bob"]) == [200, 429, 200]
     assert cache["b"] == {"balance": 5}
+
+
+@pytest.mark.parametrize("backend", ["SimpleCache", "FileSystemCache"])
+def test_flask_caching_does_not_share_a_denial(app, client, policy, backend, tmp_path, caplog):
+    """Flask-Caching caches an HTTPException since 2.5, which needs Python 3.11."""
+    cache = flask_caching.Cache(app, config={"CACHE_TYPE": backend, "CACHE_DIR": str(tmp_path)})
+
+    @app.get("/<page>")
+    @cache.cached()
+    @rate_limit(client, policy(1), key=user)
+    def show(page):
+        return f"rendered for {flask.g.user.id}"
+
+    assert statuses(app, ["/a", "/b", "/b", "/b?user=bob"]) == [200, 429, 429, 200]
+    assert app.test_client().get("/b?user=cy").text == "rendered for bob"
+    assert not caplog.text
+
+
+def test_flask_caching_does_not_prolong_an_outage(client, policy, nowhere):
+    app = flask.Flask(__name__)
+    cache = flask_caching.Cache(app, config={"CACHE_TYPE": "SimpleCache"})
+    with rlstore.Client([nowhere], timeout=0.1) as cut_off:
+        for path, each in {"/down": cut_off, "/up": client}.items():
+            view = rate_limit(each, policy(1))(lambda: "hello")
+            app.get(path, endpoint=path)(cache.cached(key_prefix="page")(view))
+        assert statuses(app, ["/down", "/up"]) == [503, 200]
+
+
+@pytest.mark.parametrize("propagates", [False, True])
+@pytest.mark.parametrize("handled", [None, HTTPException, Exception])
+def test_flask_restx_sends_the_denial(app, client, policy, handled, propagates, caplog):
+    app.config["PROPAGATE_EXCEPTIONS"] = propagates
+    api = flask_restx.Api(app)
+    if handled:
+        api.errorhandler(handled)(lambda error: ({"message": error.description}, error.code))
+
+    @api.route("/account")
+    class Account(flask_restx.Resource):
+        @api.marshal_with(api.model("Account", {"balance": flask_restx.fields.Integer}))
+        @rate_limit(client, policy(1), key=user)
+        def get(self):
+            return {"balance": 5, "secret": 1}
+
+    allowed, denied = [app.test_client().get("/account") for _ in range(2)]
+    assert (allowed.json, denied.status_code, denied.json["title"]) == ({"balance": 5}, 429, "Quota exceeded")
+    assert "Retry-After" in denied.headers
+    assert not caplog.text
+
+
+def test_a_denial_is_an_http_exception_that_skips_flasks_error_handlers(app, client, policy):
+    view, seen = rate_limit(client, policy(1))(lambda: "hello"), []
+    app.register_error_handler(HTTPException, seen.append)
+
+    @app.get("/")
+    def audited():
+        try:
+            return view()
+        except HTTPException as error:
+            seen.append(error.code)
+            raise
+
+    assert (statuses(app, "//"), seen) == ([200, 429], [429])
 
 
 @pytest.mark.parametrize("catcher", ["decorator", "handler", "trap"])

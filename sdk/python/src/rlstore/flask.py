@@ -15,6 +15,8 @@ from typing import Any, cast
 from weakref import WeakSet
 
 import flask
+from werkzeug.exceptions import HTTPException
+from werkzeug.routing import RoutingException
 from werkzeug.wsgi import ClosingIterator
 
 from ._client import Client
@@ -59,7 +61,7 @@ def rate_limit(client: Client, policy: str | Callable[[flask.Request], Any], **o
                 if rejection is not None:
                     state.rejection = flask.make_response(rejection)
                     state.rejection.make_sequence()  # Flask reads the raised response, too
-                    flask.abort(state.rejection)
+                    raise _Rejected(state.rejection)
                 return flask.current_app.ensure_sync(view)(*args, **kwargs)
             finally:
                 state.running -= 1
@@ -72,6 +74,18 @@ def rate_limit(client: Client, policy: str | Callable[[flask.Request], Any], **o
 def _layers(view: object) -> list[View]:
     """Return a function and the functions that it wraps."""
     return [view, *_layers(getattr(view, "__wrapped__", None))] if inspect.isfunction(view) else []
+
+
+class _Rejected(HTTPException, RoutingException):
+    """Carries a rejection. Flask's error handlers skip a RoutingException, but Flask-RESTX's handlers read its code."""
+
+    def __init__(self, response: flask.Response) -> None:
+        super().__init__(response.status, response)
+        self.code = response.status_code
+
+    def __reduce__(self) -> tuple[type[None], tuple[()]]:
+        """Unpickle as None, which means a cache miss, because Flask-Caching 2.5 stores any HTTPException."""
+        return type(None), ()
 
 
 class _State:
