@@ -13,6 +13,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/process"
+	"github.com/rlstore/rlstore/internal/test/evidence"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -133,7 +134,7 @@ func processesOf(nodes []*node) (all process.Cluster) {
 	return all
 }
 
-// dumpLogsOnFailure prints what the nodes logged during this test if it fails.
+// dumpLogsOnFailure saves what the nodes logged during this test if it fails, and prints the end.
 func (c *cluster) dumpLogsOnFailure(t testing.TB) {
 	from := make(map[*node]int)
 	for _, n := range c.nodes {
@@ -143,6 +144,7 @@ func (c *cluster) dumpLogsOnFailure(t testing.TB) {
 		if t.Failed() {
 			for _, n := range c.nodes {
 				t.Logf("log of %s:\n%s", n.ID, n.Log.Tail(from[n], tailLines))
+				evidence.Save(t, n.ID+".log", []byte(n.Log.Since(from[n])))
 			}
 		}
 	})

@@ -96,9 +96,7 @@ func (h *history) checkAnswers(t testing.TB) {
 	t.Helper()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if err := check.Takes(&h.seen, h.slack).Err(); err != nil {
-		t.Error(err)
-	}
+	check.Verify(t, check.Input{History: &h.seen, Slack: h.slack, TakesOnly: true})
 }
 
 // wantSpent fails the test unless callers got exactly want tokens of a bucket, and every node

@@ -20,6 +20,8 @@ type Input struct {
 	Instances int
 	// CallerMemory is what the nodes had in their [fsm.Options].
 	CallerMemory int
+	// TakesOnly selects [Takes], for a test that doesn't record what the replicas applied.
+	TakesOnly bool
 }
 
 // checker is one run of [Check].
@@ -56,6 +58,9 @@ func (op *Op) position() position { return positionOf(op.Answer.Commit) }
 
 // Check returns what is wrong with a history. It doesn't change its input.
 func Check(in Input) Violations {
+	if in.TakesOnly {
+		return Takes(in.History, in.Slack)
+	}
 	c := newChecker(in)
 	if !c.index() {
 		return c.Violations

@@ -51,6 +51,15 @@ func (vs *Violations) add(k Kind, format string, args ...any) {
 	*vs = append(*vs, Violation{k, fmt.Sprintf(format, args...)})
 }
 
+// String lists all violations.
+func (vs Violations) String() string {
+	var text strings.Builder
+	for _, v := range vs {
+		fmt.Fprintf(&text, "%s: %s\n", v.Kind, v.Text)
+	}
+	return text.String()
+}
+
 // Err returns nil if there are no violations. Otherwise, the error has the first few, and one of each kind.
 func (vs Violations) Err() error {
 	if len(vs) == 0 {

@@ -18,6 +18,7 @@ import (
 	"github.com/rlstore/rlstore/cluster-test/send"
 	"github.com/rlstore/rlstore/cluster-test/testnode"
 	"github.com/rlstore/rlstore/cluster-test/workload"
+	"github.com/rlstore/rlstore/internal/test/evidence"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -64,6 +65,11 @@ func startCluster(t *testing.T, rng *rand.Rand, roundTrip time.Duration) *cluste
 		for _, n := range c.nodes {
 			if log := n.Log.Since(0); strings.Contains(log, "\ngoroutine ") {
 				t.Errorf("%s has panicked; see %s", n.ID, n.Log)
+			}
+		}
+		for _, n := range c.nodes {
+			if t.Failed() {
+				evidence.Save(t, n.ID+".log", []byte(n.Log.Since(0)))
 			}
 		}
 	})

@@ -4,12 +4,9 @@ package faults
 
 import (
 	"context"
-	"encoding/json"
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
@@ -124,10 +121,5 @@ func (c *cluster) checkHistory(h *check.History) {
 	if counts[string(check.Done)] == 0 {
 		c.t.Error("no request was answered")
 	}
-	input := check.Input{History: h, Replicas: replicas, Slack: slack, Instances: clients + len(replicas)}
-	c.report(check.Check(input).Err())
-	if c.t.Failed() {
-		text, _ := json.MarshalIndent(h, "", " ")
-		c.report(os.WriteFile(filepath.Join(c.dir, "history.json"), text, 0o600))
-	}
+	check.Verify(c.t, check.Input{History: h, Replicas: replicas, Slack: slack, Instances: clients + len(replicas)})
 }

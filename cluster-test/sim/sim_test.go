@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -22,24 +23,22 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/rlstore/rlstore/cluster-test/check"
+	"github.com/rlstore/rlstore/internal/test/evidence"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
 // seedEnv is the environment variable with the seed of TestSeed. The overlay reads it, too.
 const seedEnv = "RLSTORE_SIM_SEED"
 
-// TestSeed runs one simulation in this process, and prints its summary as a line of JSON. It saves the logs of
-// all nodes in the file RLSTORE_SIM_LOG, or after a failure in a temporary one.
+// TestSeed runs one simulation in this process, and prints its summary as a line of JSON. If RLSTORE_SIM_LOG is
+// set, it saves the logs of all nodes in that file.
 func TestSeed(t *testing.T) {
 	seed, err := strconv.ParseUint(cmp.Or(os.Getenv(seedEnv), "1"), 10, 64)
 	testutil.Must(t, err)
 	summary, log := Run(t, seed)
 	testutil.Must(t, json.NewEncoder(os.Stdout).Encode(summary))
-	file := os.Getenv("RLSTORE_SIM_LOG")
-	if file == "" && t.Failed() { // the next run may not fail
-		file = filepath.Join(os.TempDir(), fmt.Sprintf("rlstore-sim-%d-%s.log", seed, summary.Digest))
-	}
-	if file != "" {
+	if file := os.Getenv("RLSTORE_SIM_LOG"); file != "" {
 		testutil.Must(t, os.WriteFile(file, log, 0o600))
 		fmt.Println("the logs of all nodes are in", file)
 	}
@@ -60,7 +59,7 @@ func TestSeeds(t *testing.T) {
 	runs.SetLimit(runtime.GOMAXPROCS(0))
 	for seed := first; seed <= last; seed++ {
 		runs.Go(func() error {
-			s, err := runInChild(t.Context(), seed)
+			s, err := runInChild(t.Context(), seed, evidence.New(fmt.Sprint("seed-", seed)))
 			if err != nil {
 				t.Errorf("seed %d: %v\n%s", seed, err, advice)
 			} else {
@@ -105,12 +104,12 @@ func TestSeeds(t *testing.T) {
 func TestTheSimulationFailsWithoutTheVotingRule(t *testing.T) {
 	testutil.SoakOnly(t)
 	t.Setenv(noVotingRuleEnv, "1")
-	t.Setenv("RLSTORE_SIM_LOG", os.DevNull)
+	expected := evidence.Dir(t.TempDir())
 	runs, ctx := errgroup.WithContext(t.Context())
 	runs.SetLimit(runtime.GOMAXPROCS(0))
 	for seed := uint64(1); seed <= 500 && ctx.Err() == nil; seed++ {
 		runs.Go(func() error {
-			_, err := runInChild(t.Context(), seed)
+			_, err := runInChild(t.Context(), seed, expected)
 			if text := fmt.Sprint(err); strings.Contains(text, "replicas differ") || strings.Contains(text, "is lost") {
 				return fmt.Errorf("seed %d: %w", seed, err)
 			}
@@ -124,23 +123,40 @@ func TestTheSimulationFailsWithoutTheVotingRule(t *testing.T) {
 	}
 }
 
+func TestAFailedSeedKeepsItsEvidenceAndTheCheckerFindsTheSameInIt(t *testing.T) {
+	t.Setenv(plantedFaultEnv, "1")
+	dir := t.TempDir()
+	_, err := runInChild(t.Context(), 1, evidence.Dir(dir))
+	testutil.Contains(t, "the error", fmt.Sprint(err), dir, string(check.WrongAnswer))
+	read := func(name string) string { return testutil.ReadFile(t, filepath.Join(dir, name)) }
+	testutil.Contains(t, "the child's output", read("output.txt"), "--- FAIL: TestSeed", string(check.WrongAnswer))
+	testutil.Contains(t, "the log", read("nodes.log"), "n1", "n2", "n3")
+
+	in, err := check.Load(dir)
+	testutil.Must(t, err)
+	found := check.Check(in)
+	testutil.Contains(t, "the violations", found.String(), string(check.WrongAnswer))
+	testutil.Equal(t, "the violations in the saved input", found.String(), read("violations.txt"))
+}
+
 // hangTimeout is the real time after which a simulation is stopped. One takes about a second, so
 // even on a slow machine, it must have a deadlock.
 const hangTimeout = 10 * time.Minute
 
-// runInChild runs TestSeed in a new process.
-func runInChild(ctx context.Context, seed uint64) (s Summary, err error) {
+// runInChild runs TestSeed in a new process. After a failure, dir has that process's evidence and its whole output.
+func runInChild(ctx context.Context, seed uint64, dir evidence.Dir) (s Summary, err error) {
 	ctx, cancel := context.WithTimeout(ctx, hangTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, os.Args[0], "-test.run=^TestSeed$")
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // prints all goroutines
 	cmd.WaitDelay = 10 * time.Second
-	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d", seedEnv, seed))
+	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d", seedEnv, seed), evidence.Env+"="+string(dir))
 	// A second CPU or garbage collection would make the run unrepeatable; see the overlay.
 	cmd.Env = append(cmd.Env, "GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=1500MiB")
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		return s, fmt.Errorf("%w:\n%.20000s", err, out)
+		err = errors.Join(err, dir.Save("output.txt", out))
+		return s, fmt.Errorf("%w; the evidence is in %s:\n%.20000s", err, dir, out)
 	}
 	for line := range bytes.Lines(out) {
 		if json.Unmarshal(line, &s) == nil {
