@@ -3,7 +3,6 @@ package httpapi
 import (
 	"cmp"
 	"context"
-	"maps"
 	"net/http"
 	"slices"
 
@@ -43,10 +42,6 @@ func (h *Handler) getTraffic(w http.ResponseWriter, r *request) error {
 
 func (h *Handler) searchDenials(w http.ResponseWriter, r *request) error {
 	q := &r.query
-	// The last release's Go client sends every filter, even those that aren't set.
-	if mayBeGoClient(r.Request) && q.Has("since") && q.Has("until") {
-		maps.DeleteFunc(q.Values, func(_ string, values []string) bool { return values[0] == "" })
-	}
 	filter := api.DenialQuery{
 		Key: q.filter("key"), Policy: q.policy(r), Since: q.time("since", h.Now()), Until: q.time("until", h.Now()),
 		Limit: q.count("limit", defaultDenials, api.MaxDenials), IncludeRule: q.choice("include", "rule") != "",

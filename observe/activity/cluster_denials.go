@@ -24,17 +24,12 @@ type denialsPart struct {
 // Denials returns the newest denials that match filter, and says what may be missing. If namespaces is not empty, the
 // result is limited to those namespaces.
 func (c *Cluster) Denials(ctx context.Context, filter api.DenialQuery, namespaces []string) api.DenialList {
-	q := query{Denials: &filter, Policy: filter.Policy, Namespaces: namespaces, AcceptsOff: true}
+	q := query{Denials: &filter, Policy: filter.Policy, Namespaces: namespaces}
 	parts, silent := askAll[denialsPart](ctx, c, denialsTimeout, q)
 	var lists []api.DenialList
-	var off, unfiltered []string
-	isOtherKey := func(d api.Denial) bool { return !denials.MatchesKey(filter, d.Key) }
+	var off []string
 	for _, node := range slices.Sorted(maps.Keys(parts)) {
 		part := parts[node]
-		if slices.ContainsFunc(part.Denials, isOtherKey) { // a 0.15.0 peer ignores the tag
-			unfiltered = append(unfiltered, node)
-			part.Denials = slices.DeleteFunc(part.Denials, isOtherKey)
-		}
 		lists = append(lists, part.DenialList)
 		if part.Off {
 			off = append(off, node)
@@ -50,7 +45,6 @@ func (c *Cluster) Denials(ctx context.Context, filter api.DenialQuery, namespace
 	}
 	addGap("The records of %s could not be read; see 'rlstore status'.", silent)
 	addGap("Denials are not recorded on %s; see --denials-size.", off)
-	addGap("Only the newest denials were searched on %s, because a search by tag needs an upgrade.", unfiltered)
 	addGap("A node's record is lost when the node is removed or replaced, which happened to %s.",
 		c.removedSince(filter.Since, parts))
 	if c.RestoredAt != nil {

@@ -87,24 +87,32 @@ func TestANodeThatHasAcceptedAPlanJoinsNoOtherCluster(t *testing.T) {
 func TestANameInJoinStandsForAllItsNodes(t *testing.T) {
 	b := listeningNode(t, Config{Name: "n1", Expect: 1})
 	_, port, _ := net.SplitHostPort(b.cfg.Self.Raft)
-	silent, err := net.Listen("tcp", "127.0.0.4:"+port)
+	ips := map[string]string{"self": "127.0.0.1"}
+	for i, name := range []string{"n2", "n3", "silent", "refusing"} {
+		ips[name] = testutil.OwnLoopback(i + 1)
+	}
+	silent, err := net.Listen("tcp", ips["silent"]+":"+port)
 	if err != nil {
 		testutil.SkipOrFail(t, "this needs another loopback address: %v", err)
 	}
 	defer silent.Close()
-	for _, i := range "23" {
-		listeningNode(t, Config{Name: "n" + string(i), Expect: 1, Self: member.Member{Raft: "127.0.0." + string(i) + ":" + port}})
+	for _, name := range []string{"n2", "n3"} {
+		listeningNode(t, Config{Name: name, Expect: 1, Self: member.Member{Raft: ips[name] + ":" + port}})
 	}
 	b.cfg.Join = []string{"all:" + port}
-	for ips, want := range map[string]string{
-		"127.0.0.1 127.0.0.2 127.0.0.3 127.0.0.5": "3 nodes, doubt: false", // the last one refuses
-		"127.0.0.1 127.0.0.2 127.0.0.3 127.0.0.4": "3 nodes, doubt: true",
-		"127.0.0.4 127.0.0.2":                     "1 nodes, doubt: false", // a machine with two addresses
-		"127.0.0.1 127.0.0.4":                     "1 nodes, doubt: true",  // only itself, beside a frozen cluster
-		"127.0.0.1 127.0.0.5":                     "1 nodes, doubt: true",
+	for hosts, want := range map[string]string{
+		"self n2 n3 refusing": "3 nodes, doubt: false",
+		"self n2 n3 silent":   "3 nodes, doubt: true",
+		"silent n2":           "1 nodes, doubt: false", // a machine with two addresses
+		"self silent":         "1 nodes, doubt: true",  // only itself, beside a frozen cluster
+		"self refusing":       "1 nodes, doubt: true",
 	} {
-		b.cfg.Names = lookup.New(func(context.Context, string) ([]string, error) { return strings.Fields(ips), nil })
-		testutil.EventuallyOK(t, ips, func() error { // a status request can time out
+		var found []string
+		for host := range strings.FieldsSeq(hosts) {
+			found = append(found, ips[host])
+		}
+		b.cfg.Names = lookup.New(func(context.Context, string) ([]string, error) { return found, nil })
+		testutil.EventuallyOK(t, hosts, func() error { // a status request can time out
 			answers, err := b.askEach(t.Context(), b.cfg.Join[0])
 			if got := fmt.Sprintf("%d nodes, doubt: %t", len(answers), err != nil); got != want {
 				return fmt.Errorf("got %s, want %s", got, want)

@@ -7,12 +7,11 @@ import (
 	"github.com/rlstore/rlstore/raftnode/member"
 )
 
-// During an upgrade, nodes of two versions exchange these messages. A field may be added only if older
-// versions can ignore it.
-func TestMessagesBetweenNodesNeverChange(t *testing.T) {
+// During an upgrade, nodes of two versions exchange these messages.
+func TestThisVersionAndTheLastReleaseUnderstandEachOther(t *testing.T) {
 	const node = `{"id": "n1#c3122380", "raft": "n1:9101", "http": "http://n1:8101"}`
-	testutil.KeepsJSON[member.Member](t, node)
-	testutil.KeepsJSON[member.Plan](t,
+	testutil.SharesJSON[member.Member](t, node)
+	testutil.SharesJSON[member.Plan](t,
 		`{"cluster_id": "9c1d", "shards": 3, "members": [`+node+`], "bucket_memory": "1GiB", "format": 2}`)
-	testutil.KeepsJSON[ClusterInfo](t, `{"cluster_id": "9c1d", "shards": 3, "members": [`+node+`], "placed": true}`)
+	testutil.SharesJSON[ClusterInfo](t, `{"cluster_id": "9c1d", "shards": 3, "members": [`+node+`], "placed": true}`)
 }

@@ -10,7 +10,7 @@ import (
 
 // During an upgrade, nodes of two versions exchange these messages. Package catalogfsm records the commands,
 // policies, overrides and tokens in full.
-func TestMessagesBetweenNodesNeverChange(t *testing.T) {
+func TestThisVersionAndTheLastReleaseUnderstandEachOther(t *testing.T) {
 	const id = `"n2#5123421f"`
 	wantCall(t, (*Group).transferAsLeader, `"n2"`, id)
 	wantCall(t, (*Group).pinAsLeader, id, `{}`)
@@ -34,13 +34,13 @@ func TestMessagesBetweenNodesNeverChange(t *testing.T) {
 		"override": {"key": "vip", ` + limits + `}, "policy_revision": 4,
 		"edit": {"revision": 4, "created": 1, "updated": 2, "unchanged": 3, "deleted": 4},
 		"token": {"name": "ci", "role": "admin", "namespaces": ["shop"], "created_at": "2026-01-01T00:00:00Z"}}`
-	testutil.KeepsJSON[catalogfsm.Result](t, result)
-	testutil.KeepsJSON[changeReply](t, `{"index": 7, "result": `+result+`}`)
+	testutil.SharesJSON[catalogfsm.Result](t, result)
+	testutil.SharesJSON[changeReply](t, `{"index": 7, "result": `+result+`}`)
 }
 
 // wantCall checks the recorded request and reply of a call that the leader answers with the given method.
 func wantCall[G, Req, Resp any](t *testing.T, _ func(G, context.Context, Req) (Resp, error), request, reply string) {
 	t.Helper()
-	testutil.KeepsJSON[Req](t, request)
-	testutil.KeepsJSON[Resp](t, reply)
+	testutil.SharesJSON[Req](t, request)
+	testutil.SharesJSON[Resp](t, reply)
 }

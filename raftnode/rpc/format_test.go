@@ -21,6 +21,6 @@ func TestTheNumbersOfTheMethodsNeverChange(t *testing.T) {
 	}), "[30 31 32 33 34 35 36 37 38]")
 }
 
-func TestTheEncodingOfAGroupCallNeverChanges(t *testing.T) {
-	testutil.KeepsJSON[GroupCall[string]](t, `{"group": 1, "request": "n2"}`)
+func TestThisVersionAndTheLastReleaseUnderstandEachOther(t *testing.T) {
+	testutil.SharesJSON[GroupCall[string]](t, `{"group": 1, "request": "n2"}`)
 }

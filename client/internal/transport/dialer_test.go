@@ -23,10 +23,10 @@ import (
 )
 
 // The addresses of the name in these tests. Only the last one has a server.
-const (
-	refusing = "127.0.0.2"
-	dropping = "127.0.0.3"
-	frozen   = "127.0.0.4"
+var (
+	refusing = testutil.OwnLoopback(2)
+	dropping = testutil.OwnLoopback(3)
+	frozen   = testutil.OwnLoopback(4)
 	alive    = "127.0.0.1"
 )
 

@@ -2,14 +2,12 @@
 package testutil
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
-	"reflect"
 	"strconv"
 	"strings"
 	"testing"
@@ -151,24 +149,11 @@ func ErrorIs(t testing.TB, what string, err, want error) {
 	}
 }
 
-// KeepsJSON checks that a T reads recorded JSON and writes it back unchanged, apart from white space. If T is a struct,
-// the JSON must set all its fields, so that none can be renamed unnoticed.
-func KeepsJSON[T any](t testing.TB, recorded string) {
-	t.Helper()
-	var value T
-	var want bytes.Buffer
-	Must(t, errors.Join(json.Unmarshal([]byte(recorded), &value), json.Compact(&want, []byte(recorded))))
-	got, err := json.Marshal(value)
-	Must(t, err)
-	if !bytes.Equal(got, want.Bytes()) {
-		t.Errorf("%T is now written as\n%s\nbut was recorded as\n%s", value, got, &want)
-	} else if v := reflect.ValueOf(value); v.Kind() == reflect.Struct {
-		for field, content := range v.Fields() {
-			if field.IsExported() && field.Tag.Get("json") != "-" && content.IsZero() {
-				t.Errorf("the recorded %T doesn't set %s", value, field.Name)
-			}
-		}
-	}
+// OwnLoopback returns the nth of 254 loopback addresses that other programs don't use, unlike 127.0.0.2. A port that this
+// process holds on 127.0.0.1 is therefore free there. Only Linux has these addresses by default.
+func OwnLoopback(n int) string {
+	pid := os.Getpid()
+	return fmt.Sprintf("127.%d.%d.%d", 1+(pid/256)%250, pid%256, n)
 }
 
 // UTF16 returns text as Windows PowerShell saves it: in little-endian UTF-16, with a byte order mark.

@@ -33,7 +33,7 @@ func (l *Log) Search(
 		case !match(policy) && !match(d.Policy): // "api" includes "api:anonymous", but not the reverse
 		case d.Key == "":
 			out.Unrecorded += d.Count
-		case MatchesKey(q, d.Key):
+		case matchesKey(q, d.Key):
 			out.Denials = append(out.Denials, *d)
 		}
 	}
@@ -86,8 +86,8 @@ func (l *Log) Search(
 	return out, ctx.Err()
 }
 
-// MatchesKey reports whether a key passes the key and tag filters of q.
-func MatchesKey(q api.DenialQuery, key string) bool {
+// matchesKey reports whether a key passes the key and tag filters of q.
+func matchesKey(q api.DenialQuery, key string) bool {
 	return (q.Key == "" || key == q.Key) && (q.Tag == "" || api.Tag(key) == q.Tag)
 }
 

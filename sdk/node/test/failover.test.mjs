@@ -188,9 +188,10 @@ test("a take goes to its leader until that fails", async (t) => {
 async function putDeadAddressesBefore(t, url) {
   const received = [];
   const frozen = net.createServer((socket) => socket.once("data", (data) => received.push(data)).on("error", () => {}));
-  await once(frozen.listen(Number(new URL(url).port), "127.0.0.3"), "listening");
+  const own = `127.${1 + ((process.pid >> 8) % 250)}.${process.pid % 256}`; // others may use this port on 127.0.0.2
+  await once(frozen.listen(Number(new URL(url).port), `${own}.3`), "listening");
   t.after(() => frozen.close());
-  const found = ["127.0.0.2", "127.0.0.3", "127.0.0.1"].map((address) => ({ address, family: 4 }));
+  const found = [`${own}.2`, `${own}.3`, "127.0.0.1"].map((address) => ({ address, family: 4 }));
   t.mock.method(dns, "lookup", (_name, _options, callback) => callback(null, found));
   return { url: url.replace("127.0.0.1", "node.invalid"), received };
 }
