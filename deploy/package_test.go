@@ -54,32 +54,8 @@ mount -t overlay none -o lowerdir=/,upperdir=upper,workdir=work root
 mount --bind $1 root/mnt; mount --rbind /dev root/dev; mount --rbind /proc root/proc
 chroot root sh -exc "$2"`
 
-// oldInclude adds what 0.15.0 and its manual left on a machine.
-const oldInclude = `
-include=/usr/share/rlstore/proxies/nginx/rlstore
-mkdir -p $include /etc/nginx
-touch $include/http.conf
-ln -s $include /etc/nginx/
-echo 'error_log stderr; events {} http { include rlstore/http.conf; }' >/etc/nginx/old.conf
-`
-
-// testAnUpgradeWaitsForNginx installs the same package twice, which runs its scripts as an upgrade does.
-func testAnUpgradeWaitsForNginx(t *testing.T, dir, install, upgrade string) {
-	run(t, "unshare", "--mount", "sh", "-ec", inOverlay, "sh", dir, install+oldInclude+`
-if `+upgrade+` 2>/tmp/refusal; then exit 1; fi
-grep 'links to the nginx include' /tmp/refusal
-nginx -t -c /etc/nginx/old.conf
-sh -c "$(grep 'cp -RL' /tmp/refusal)"
-`+upgrade+`
-rm -r $include
-nginx -t -c /etc/nginx/old.conf
-rm -r /etc/nginx/rlstore
-ln -s $include /etc/nginx/
-if nginx -t -c /etc/nginx/old.conf; then exit 1; fi`)
-}
-
 func TestPackagesCanBeInstalledAndRemoved(t *testing.T) {
-	need(t, "dpkg-deb", "rpmbuild", "systemd-analyze", "nginx")
+	need(t, "dpkg-deb", "rpmbuild", "systemd-analyze")
 	if exec.Command("unshare", "--mount", "true").Run() != nil || os.Getuid() != 0 {
 		t.Skip("this needs root, and a mount namespace")
 	}
@@ -93,12 +69,6 @@ func TestPackagesCanBeInstalledAndRemoved(t *testing.T) {
 	run(t, "sh", "-ec", `dpkg-deb --extract "$1"/*.deb "$1"/deb`, "sh", dir)
 	wantLicenses(t, run(t, "cat", dir+"/deb/usr/share/doc/rlstore/copyright"))
 	run(t, "diff", "-r", "proxies", dir+"/deb/usr/share/rlstore/proxies")
-	for install, upgrade := range map[string]string{
-		"dpkg --install /mnt/*.deb":         "dpkg --install /mnt/*.deb",
-		"rpm --install --nodeps /mnt/*.rpm": "rpm --upgrade --replacepkgs --nodeps /mnt/*.rpm",
-	} {
-		testAnUpgradeWaitsForNginx(t, dir, install, upgrade)
-	}
 	for install, remove := range map[string]string{
 		"dpkg --install /mnt/*.deb":         "dpkg --purge rlstore",
 		"rpm --install --nodeps /mnt/*.rpm": "rpm --erase rlstore",

@@ -8,7 +8,6 @@ import (
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policy/hazards"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
-	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // refuseHazards returns the problem that refuses an edit of a policy, or nil. find judges the edit by this node's copy
@@ -39,20 +38,14 @@ func explainID(p *catalogfsm.Policy, id api.OverrideID, now uint64) *api.Explana
 	return x
 }
 
-// admitOverrides is [Handler.refuseHazards] for an edit of overrides. It also clears what the cluster can't store yet.
+// admitOverrides is [Handler.refuseHazards] for an edit of overrides.
 func (h *Handler) admitOverrides(r *request, e editRequest, put []api.Override, removed []api.OverrideID) error {
-	err := h.refuseHazards(r, e, func(stored hazards.Stored) []hazards.Hazard {
+	return h.refuseHazards(r, e, func(stored hazards.Stored) []hazards.Hazard {
 		if stored.Policy == nil || e.force { // the catalog rejects an unknown policy
 			return nil
 		}
 		return hazards.OfOverrides(stored, put, removed)
 	})
-	if !formats.FileOverrides.In(h.Catalog.CatalogView().Format) {
-		for i := range put {
-			put[i].FromFile = put[i].FromFile && policy.IsPlanOrBan(&put[i])
-		}
-	}
-	return err
 }
 
 // admitDeletion is [Handler.refuseHazards] for the deletion of a policy.
@@ -61,7 +54,7 @@ func (h *Handler) admitDeletion(r *request, e editRequest) error {
 		if stored.Policy == nil || e.force {
 			return nil
 		}
-		return hazards.OfDeletion(stored, h.Catalog.CatalogView().Format)
+		return hazards.OfDeletion(stored)
 	})
 }
 

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	releaseCommit    = "e5e68b67a0d7011205c771a65b67273b40771507"
+	releaseCommit    = "5f98a5277e9a79c5fac5b795c41d48996f5476b0"
 	goClientsPackage = "bench/compare/goclients"
 )
 

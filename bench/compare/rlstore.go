@@ -40,9 +40,6 @@ func (r *run) startRlstore(ctx context.Context, s *servers) (errs error) {
 			return err
 		}
 		n := process.NewNode(s.program, dir, fmt.Sprint("n", i+1), "--bootstrap-expect=3")
-		if s.isRelease {
-			n.Args = append(n.Args, "--shards=1") // the default of 0.15.0 is three
-		}
 		n.TLS = !s.isPlain
 		raft[i], http[i], redis[i], pprof[i] = far(n.Raft), far(n.HTTP), process.FreeAddr(), process.FreeAddr()
 		n.Args = append(slices.Concat(n.Args, s.flags, s.nodeFlags),

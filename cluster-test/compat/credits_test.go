@@ -22,7 +22,7 @@ const (
 
 // The release also splits its shard, so the data is in shards that were forked.
 func TestThePlansAndCreditsOfEachReleaseCarryOverWhole(t *testing.T) {
-	forEach(t, releasesFrom("0.4.0"), func(t *testing.T, old *version) {
+	forEach(t, built(releasesFrom("0.4.0")), func(t *testing.T, old *version) {
 		n := startNode(t, old, "--shards=1")
 		receipt := fillCredits(t, n)
 		split(t, newClient(t, []string{n.URL()}, client.WithToken(rootToken)), 2)

@@ -18,7 +18,7 @@ var dataVersions = slices.Insert(slices.Clone(releases), 0,
 	&version{name: "format 1", commit: "915cecb857b57e9f47cc405eecd2d5aa0c979d15", format: 1})
 
 func TestTheDataDirectoryOfEachReleaseOpensWhole(t *testing.T) {
-	forEach(t, dataVersions, func(t *testing.T, old *version) {
+	forEach(t, built(dataVersions), func(t *testing.T, old *version) {
 		for _, kind := range []string{"log", "snapshots"} {
 			t.Run(kind, func(t *testing.T) {
 				n := startNode(t, old)
@@ -50,7 +50,7 @@ func TestTheDataDirectoryOfEachReleaseOpensWhole(t *testing.T) {
 
 // Backups don't have access tokens and settings.
 func TestTheBackupOfEachReleaseOpensWhole(t *testing.T) {
-	forEach(t, dataVersions, func(t *testing.T, old *version) {
+	forEach(t, built(dataVersions), func(t *testing.T, old *version) {
 		file := filepath.Join(t.TempDir(), "backup.snap")
 		from := startNode(t, old)
 		f := fill(t, from)

@@ -16,7 +16,7 @@ import (
 // Format 5 moves the paying from the limits into the ledger, so this is where a release's debts could get lost. Each key
 // has an allowance of 100, and a grant of 50.
 func TestTheDebtsReservationsAndReceiptsOfEachReleaseCarryOverWhole(t *testing.T) {
-	forEach(t, releasesFrom("0.4.0"), func(t *testing.T, old *version) {
+	forEach(t, built(releasesFrom("0.4.0")), func(t *testing.T, old *version) {
 		n := startNode(t, old)
 		mustCall(t, n, "PUT /v1/policies/paid",
 			`{"limits": [{"algorithm": "fixed_window", "rate": 100, "per": "8736h", "keep": 2, "credits": true}]}`)

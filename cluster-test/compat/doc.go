@@ -2,6 +2,8 @@
 // of every release still opens. The tests build each release from the git history, so no list of names has to be kept
 // by hand.
 //
+// make check builds only the last release. The build tag release, which make release-check sets, adds all older ones.
+//
 // The state machines are also compared directly: package randomlog generates logs, and package script replays them in
 // both source trees.
 //

@@ -1,4 +1,4 @@
-//go:build check
+//go:build check && release
 
 package compat
 
@@ -202,6 +202,7 @@ func readExported(t *testing.T, n *process.Node) (facts []string) {
 
 // runScript runs migrate.sh, and returns its output with single spaces. The node to is nil for --export-only.
 func runScript(t *testing.T, to *process.Node, args ...string) (string, error) {
+	testutil.DependOn(t, "../../deploy/migrate-layout2")
 	testutil.NeedProgram(t, "bash")
 	cmd := exec.Command(filepath.Join(current.src, "deploy/migrate-layout2/migrate.sh"), args...)
 	if to != nil {

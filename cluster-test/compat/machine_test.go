@@ -31,17 +31,23 @@ func TestRandomLogsHaveTheSameEffectAsInEachRelease(t *testing.T) {
 	if *logSeeds != "" {
 		debug.SetGCPercent(800) // the heap is small, and nearly all of it is garbage
 	}
-	forEach(t, releasesFrom("0.4.0"), func(t *testing.T, old *version) {
+	forEach(t, built(releasesFrom("0.4.0")), func(t *testing.T, old *version) {
 		playOld := old.startPlayer(t)
-		for seed := first; seed <= last; seed++ {
-			log := randomlog.Generate(seed, old.format)
-			if firstDifference(log.Steps, log.Facts, playOld(log.Steps)) < 0 {
-				continue
+		oldest := old.format
+		if old == lastRelease[0] { // it stands in for the older releases, with which it was compared
+			oldest = releasesFrom("0.4.0")[0].format
+		}
+		for format := oldest; format <= old.format; format++ {
+			for seed := first; seed <= last; seed++ {
+				log := randomlog.Generate(seed, format)
+				if firstDifference(log.Steps, log.Facts, playOld(log.Steps)) < 0 {
+					continue
+				}
+				steps := withSnapshots(log.Steps)
+				t.Fatalf("seed %d (%s) differs from %s. To repeat it, and to see all earlier steps:\n"+
+					"go test -tags check,release ./cluster-test/compat -run RandomLogs/%[3]s -logs %[1]d -transcript\n\n%[4]s",
+					seed, log.Summary, old.name, describeDifference(steps, script.PlayAll(steps), playOld(steps)))
 			}
-			steps := withSnapshots(log.Steps)
-			t.Fatalf("seed %d (%s) differs from %s. To repeat it, and to see all earlier steps:\n"+
-				"go test -tags check ./cluster-test/compat -run RandomLogs -logs %[1]d -transcript\n\n%[4]s",
-				seed, log.Summary, old.name, describeDifference(steps, script.PlayAll(steps), playOld(steps)))
 		}
 		t.Logf("the seeds %d to %d show no difference", first, last)
 	})

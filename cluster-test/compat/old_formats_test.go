@@ -3,31 +3,22 @@
 package compat
 
 import (
-	"context"
-	"fmt"
 	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/process"
-	"github.com/rlstore/rlstore/cluster-test/send"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
-// eachFormat has the first version with each format, and eachOldFormat those whose format is no longer served.
-var (
-	eachFormat    = slices.CompactFunc(slices.Clone(dataVersions), func(a, b *version) bool { return a.format == b.format })
-	eachOldFormat = slices.DeleteFunc(slices.Clone(eachFormat), func(v *version) bool { return formats.Served.In(v.format) })
-)
+// eachFormat has the first version with each format.
+var eachFormat = slices.CompactFunc(slices.Clone(dataVersions), func(a, b *version) bool { return a.format == b.format })
 
 func TestAClusterOfEachFormatOpensWholeWithOneMemberDead(t *testing.T) {
-	forEach(t, eachFormat, func(t *testing.T, old *version) {
+	forEach(t, built(eachFormat), func(t *testing.T, old *version) {
 		for _, ending := range []string{"stopped", "killed"} {
 			t.Run(ending, func(t *testing.T) {
 				current.binary(t)
@@ -113,126 +104,4 @@ func wantServedFormat(t *testing.T, c *client.Client) {
 	status, err := c.Cluster(t.Context())
 	testutil.Must(t, err)
 	testutil.Equal(t, "the format", status.Format.Active, formats.Served.Since())
-}
-
-func TestRollingStraightFromAnOldFormatLosesNothingAndSaysWhatToDo(t *testing.T) {
-	forEach(t, eachOldFormat, func(t *testing.T, old *version) {
-		current.binary(t)
-		nodes := startCluster(t, old, 3, "--shards=1")
-		first, second, last := nodes[0], nodes[1], nodes[2]
-		mustCall(t, first, "PUT /v1/policies/load", layout2Policies["load"])
-		l := startJSONLoad(t, nodes)
-		l.await(t)
-		strandFirst := func() {
-			testutil.Must(t, stop(t, first.Proc))
-			first.Bin = current.binary(t)
-			testutil.Must(t, first.Start())
-			testutil.Eventually(t, "the probe says what to do", func() bool {
-				return strings.Contains(fmt.Sprint(first.Ready(t.Context())), "first upgrade all nodes to 0.15.0")
-			})
-			err := send.HTTP{Client: process.HTTPClient, Addr: first.HTTP, Timeout: time.Minute}.
-				Call(t.Context(), "GET", "/v1/policies", nil, new(api.PolicyList))
-			testutil.Contains(t, "the error of a request", fmt.Sprint(err), "first upgrade all nodes to 0.15.0")
-			l.await(t)
-		}
-
-		strandFirst()
-		restartAs(t, first, old) // as it advises
-		l.await(t)
-		strandFirst()
-
-		// The old and the new node would be a majority, but the old one would halt at the new format.
-		testutil.Must(t, stop(t, second.Proc))
-		testutil.Eventually(t, "the log says what to do", func() bool {
-			return strings.Contains(first.Log.Since(0), "Upgrade and start the other nodes now")
-		})
-		testutil.Equal(t, "the new node is ready", first.Ready(t.Context()) == nil, false)
-
-		restartAs(t, second, current)
-		l.await(t)
-		testutil.Eventually(t, "the status says what to do about the old node", func() bool {
-			status, _ := run("", second.Bin, "status", "--endpoints="+second.URL()) // it fails, because a node is down
-			return strings.Contains(strings.Join(strings.Fields(status), " "), "for format 9. Upgrade it")
-		})
-		testutil.Equal(t, "the old node is running", last.Proc.Running(), true)
-		restartAs(t, last, current)
-		first.Proc.Kill()
-		l.await(t)
-
-		confirmed := l.finish()
-		c := newClient(t, nodes[1:].URLs())
-		wantServedFormat(t, c)
-		state, err := c.Peek(t.Context(), "load", "k")
-		testutil.Must(t, err)
-		testutil.Equal(t, "the charges", loadBurst-state.Remaining, confirmed)
-	})
-}
-
-// The last release connects to both sides, so it could replicate the new format to nodes that would halt at it.
-func TestAMinorityDoesNotRaiseTheFormatThroughALeaderOfTheLastRelease(t *testing.T) {
-	forEach(t, releasesFrom("0.10.0")[:1], func(t *testing.T, old *version) {
-		current.binary(t)
-		lastRelease[0].extract(t)
-		lastRelease[0].binary(t)
-		nodes := startCluster(t, old, 5, "--shards=1")
-		bridge, upgraded := nodes[3], nodes[4]
-		mustCall(t, bridge, "PUT /v1/policies/load", layout2Policies["load"])
-		restartAs(t, bridge, lastRelease[0])
-		testutil.Must(t, stop(t, upgraded.Proc))
-		upgraded.Bin = current.binary(t)
-		testutil.Must(t, upgraded.Start())
-
-		// The link to the upgraded node is broken for all others, so the bridge becomes the catalog's leader.
-		testutil.Eventually(t, "the upgraded node waits", func() bool {
-			return strings.Contains(upgraded.Log.Since(0), "waiting for a majority to raise")
-		})
-		mustCall(t, bridge, "PUT /v1/policies/other", layout2Policies["load"])
-		for _, n := range nodes {
-			testutil.Equal(t, "the node is running", n.Proc.Running(), true)
-		}
-
-		restartAs(t, bridge, old)
-		testutil.Equal(t, "the upgraded node is ready", upgraded.Ready(t.Context()) == nil, false)
-	})
-}
-
-// jsonLoad sends takes that nodes of every version understand. It repeats each until one of the nodes confirms it.
-type jsonLoad struct {
-	confirmed atomic.Int64
-	finish    func() (confirmed int64)
-}
-
-func startJSONLoad(t *testing.T, nodes process.Cluster) *jsonLoad {
-	l := new(jsonLoad)
-	running, stop := context.WithCancel(t.Context())
-	var caller sync.WaitGroup
-	caller.Go(func() {
-		pace := time.Tick(10 * time.Millisecond)
-		for next := 0; t.Context().Err() == nil; <-pace {
-			node := send.HTTP{Client: process.HTTPClient, Addr: nodes[next%len(nodes)].HTTP, Timeout: 2 * time.Second}
-			take := api.TakeRequest{Policy: "load", Key: "k", RequestID: fmt.Sprint("load-", l.confirmed.Load())}
-			var d api.Decision
-			if err := node.Call(t.Context(), "POST", "/v1/take", take, &d); err != nil || !d.Allowed {
-				next++
-				continue
-			}
-			l.confirmed.Add(1)
-			if running.Err() != nil {
-				return
-			}
-		}
-	})
-	t.Cleanup(caller.Wait)
-	l.finish = func() int64 {
-		stop()
-		caller.Wait()
-		return l.confirmed.Load()
-	}
-	return l
-}
-
-func (l *jsonLoad) await(t *testing.T) {
-	t.Helper()
-	before := l.confirmed.Load()
-	testutil.Eventually(t, "takes are confirmed", func() bool { return l.confirmed.Load() >= before+20 })
 }

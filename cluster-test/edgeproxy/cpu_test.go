@@ -6,8 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"net/http"
-	"os"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -17,38 +15,16 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-var (
-	include = flag.String("include", "", "the `path` of deploy/proxies/nginx in 0.15.0, for BenchmarkAllowedRequest")
-	callers = flag.Int("callers", 32, "the concurrent requests of BenchmarkAllowedRequest")
-)
+var callers = flag.Int("callers", 32, "the concurrent requests of BenchmarkAllowedRequest")
 
-// BenchmarkAllowedRequest reports the CPU time that nginx, the edge and one node spend on a request, on Linux. Without
-// -include, it skips the comparison with the nginx include of 0.15.0.
+// BenchmarkAllowedRequest reports the CPU time that nginx, the edge and one node spend on a request, on Linux.
 //
-//	go test -tags check ./cluster-test/edgeproxy -run '^$' -bench . -benchtime 100000x -count 5 -include PATH
+//	go test -tags check ./cluster-test/edgeproxy -run '^$' -bench . -benchtime 100000x -count 5
 func BenchmarkAllowedRequest(b *testing.B) {
 	s, app := startStore(b), startApp(b, sayOK)
-	b.Run("include", func(b *testing.B) {
-		if *include == "" {
-			b.Skip("needs -include")
-		}
-		dir := b.TempDir()
-		testutil.Must(b, os.CopyFS(dir, os.DirFS(*include)))
-		writeFile(b, dir+"/rlstore-cluster.conf", "set $rlstore_scheme http;")
-		localize := strings.NewReplacer(
-			"rlstore-1:8101", s.HTTP, "rlstore-2:8101", s.HTTP, "rlstore-3:8101", s.HTTP, "127.0.0.1:3000", app,
-			"policies web", "policies ample", "127.0.0.1:8090", process.FreeAddr(), "/dev/shm", dir)
-		for _, name := range []string{"/nginx.conf", "/rlstore/local-server.conf", "/rlstore/denials.conf"} {
-			writeFile(b, dir+name, localize.Replace(testutil.ReadFile(b, dir+name)))
-		}
-		n := runNginx(b, dir, testutil.ReadFile(b, dir+"/nginx.conf"))
-		measure(b, n.addr, map[string]*process.Process{"nginx": n.Process, "node": s.Proc})
-	})
-	b.Run("edge", func(b *testing.B) {
-		e := s.startEdge(b, app, "ample", trustNginx)
-		n := startNginx(b, e.addr)
-		measure(b, n.addr, map[string]*process.Process{"nginx": n.Process, "edge": e.Process, "node": s.Proc})
-	})
+	e := s.startEdge(b, app, "ample", trustNginx)
+	n := startNginx(b, e.addr)
+	measure(b, n.addr, map[string]*process.Process{"nginx": n.Process, "edge": e.Process, "node": s.Proc})
 }
 
 func measure(b *testing.B, addr string, processes map[string]*process.Process) {

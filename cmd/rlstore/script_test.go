@@ -33,7 +33,6 @@ import (
 //	                           sets $RLSTORE_ENDPOINTS, and $HTTP3 to the port of n3
 //	exec await-leaders         waits until its leaders stay put; needed before takes are counted, because a
 //	                           take that a leader change repeats is a duplicate, which top and denials leave out
-//	exec rlstore-format9       is rlstore, but supports only formats up to 9
 //	post PATH JSON             sends it to n3, for what no command does, and expects status 200
 //	stopdev                    stops it with SIGTERM, and expects exit code 0
 func TestTranscripts(t *testing.T) {

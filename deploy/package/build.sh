@@ -31,7 +31,6 @@ Release: 1
 Summary: $summary
 License: Apache-2.0
 URL: $url
-Requires(pre): coreutils
 Requires(post): shadow-utils
 %define __os_install_post %{nil}
 %define _build_id_links none
@@ -40,8 +39,6 @@ Requires(post): shadow-utils
 $summary
 %install
 cp -a $root/. %{buildroot}
-%pre
-$(cat "$here/before-install.sh")
 %post
 $(cat "$here/after-install.sh")
 %preun
@@ -64,7 +61,6 @@ END
 
 build_deb() {
 	install -D -m 755 "$here/after-install.sh" "$root/DEBIAN/postinst"
-	install -m 755 "$here/before-install.sh" "$root/DEBIAN/preinst"
 	install -m 755 "$here/before-remove.sh" "$root/DEBIAN/prerm"
 	printf '%s\n' /etc/rlstore/rlstore.yaml /etc/logrotate.d/rlstore /etc/needrestart/conf.d/rlstore.conf \
 		>"$root/DEBIAN/conffiles"

@@ -8,7 +8,6 @@ import (
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policy/describe"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
-	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // OfPolicy returns the hazards of creating a policy, or of replacing the stored one.
@@ -109,11 +108,10 @@ func ofCheck(stored Stored, next *api.Policy) (list []Hazard) {
 	return list
 }
 
-// OfDeletion returns the hazards of deleting a stored policy in a cluster with this format.
-func OfDeletion(stored Stored, format uint8) []Hazard {
+// OfDeletion returns the hazards of deleting a stored policy.
+func OfDeletion(stored Stored) []Hazard {
 	isLost := func(o *api.Override) bool {
-		isKnownAsOthers := formats.FileOverrides.In(format) && !overrides.IsTemporary(o)
-		return !o.FromFile && (policy.IsPlanOrBan(o) || isKnownAsOthers)
+		return !o.FromFile && (policy.IsPlanOrBan(o) || !overrides.IsTemporary(o))
 	}
 	var lost tally
 	for o := range stored.Overrides {

@@ -72,7 +72,7 @@ func (p *plan) findHazards(ctx context.Context, c *client.Client) (list []hazard
 	}
 	for i, old := range p.doomed {
 		remote := newRemotePolicy(ctx, c, &p.doomed[i], nil)
-		list = append(list, hazards.OfDeletion(remote.Stored, p.format)...)
+		list = append(list, hazards.OfDeletion(remote.Stored)...)
 		if remote.err != nil {
 			return nil, cli.WithSubject("policy "+old.Name, remote.err)
 		}

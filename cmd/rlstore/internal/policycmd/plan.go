@@ -16,7 +16,6 @@ import (
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/policy/policydoc"
 	"github.com/rlstore/rlstore/internal/policy/warnings"
-	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // plan is what it takes to make the cluster match the files. diff prints it, and apply carries it out.
@@ -27,7 +26,6 @@ type plan struct {
 	overrides [][]warnings.Change
 	stored    [][]api.Override // see [storedForFile]; nil if the file has no list of overrides
 
-	format  uint8 // of the cluster
 	hazards []hazards.Hazard
 
 	doomed           []api.Policy // --prune deletes them
@@ -40,11 +38,8 @@ const maxSingleReads = 20
 // newPlan compares docs with the cluster. It reads a policy before its overrides, so if they change in between, the
 // policy's revision is out of date and apply notices.
 func newPlan(ctx context.Context, c *client.Client, docs []policydoc.Doc, prune *pruneOptions) (*plan, error) {
-	cluster, err := c.Cluster(ctx)
-	if err != nil {
-		return nil, err
-	}
-	p := &plan{docs: docs, format: cluster.Format.Active}
+	p := &plan{docs: docs}
+	var err error
 	var list api.PolicyList
 	if prune.enabled || len(docs) > maxSingleReads {
 		if list, err = c.Policies(ctx); err != nil {
@@ -63,12 +58,12 @@ func newPlan(ctx context.Context, c *client.Client, docs []policydoc.Doc, prune 
 			old, err = c.Policy(ctx, d.Policy.Name)
 		}
 		if err == nil && d.HasOverrides {
-			stored, err = storedForFile(ctx, c, &d, p.format)
+			stored, err = storedForFile(ctx, c, &d)
 		}
 		if err != nil && !errors.Is(err, client.ErrUnknownPolicy) {
 			return nil, cli.WithSubject("policy "+d.Policy.Name, err)
 		}
-		changes := compareOverrides(stored, d.Overrides, p.format)
+		changes := compareOverrides(stored, d.Overrides)
 		noteNeighbors(changes, leftAlone(stored, d.Overrides))
 		p.before, p.overrides, p.stored = append(p.before, old), append(p.overrides, changes), append(p.stored, stored)
 	}
@@ -85,14 +80,14 @@ func newPlan(ctx context.Context, c *client.Client, docs []policydoc.Doc, prune 
 }
 
 // storedForFile returns the stored overrides and bans, except for those that have no bearing on d's list.
-func storedForFile(ctx context.Context, c *client.Client, d *policydoc.Doc, format uint8) ([]api.Override, error) {
+func storedForFile(ctx context.Context, c *client.Client, d *policydoc.Doc) ([]api.Override, error) {
 	var listed packedList
 	for _, o := range d.Overrides {
 		listed.rows = append(listed.rows, &packedRow{name: nameOf(o.ID())})
 	}
 	index, denies := listed.index(), overrides.NewIndex(d.Overrides, api.ActionDeny)
 	return readStored(ctx, c, d.Policy.Name, "", func(o *api.Override) bool {
-		if base := overrides.Permanent(o); base != nil && (base.FromFile || isDrift(base, format)) {
+		if base := overrides.Permanent(o); base != nil && (base.FromFile || isDrift(base)) {
 			return true
 		}
 		return index.get(o.ID()) != nil || isNeighbor(o, index, denies)
@@ -106,14 +101,14 @@ func belongsInFile(o *api.Override) bool { return o != nil && isFromFile(o) || h
 //
 // A temporary override stays, unless wanted has its key and something else lies beneath it. No write goes beneath a temporary
 // override, so if that one stayed, the key would lack the file's after it expired, although diff had found no changes.
-func compareOverrides(stored, wanted []api.Override, format uint8) (changes []warnings.Change) {
+func compareOverrides(stored, wanted []api.Override) (changes []warnings.Change) {
 	unlisted := byID(stored)
 	for i := range wanted {
 		o, id := &wanted[i], wanted[i].ID()
 		old := unlisted[id]
 		delete(unlisted, id)
 		base := overrides.Permanent(old)
-		isAdopted := formats.FileOverrides.In(format) && hasUnknownOwner(old) // not beneath a temporary override
+		isAdopted := hasUnknownOwner(old) // not beneath a temporary override
 		if base == nil || !fulfills(base, o) || isAdopted {
 			changes = append(changes, warnings.Change{ID: id, Old: old, New: o, Day: overrides.BillingDay(old)})
 		}
@@ -150,18 +145,16 @@ func hasUnknownOwner(o *api.Override) bool {
 	return o != nil && !o.FromFile && !overrides.IsTemporary(o) && !policy.IsPlanOrBan(o)
 }
 
-// isDrift reports whether apply would keep o although the file's list should probably have it: each allow, because it
-// lifts the limit, and all that may be from a file if the cluster can't record that yet. o may be nil.
-func isDrift(o *api.Override, format uint8) bool {
-	return hasUnknownOwner(o) && (o.Action == api.ActionAllow || !formats.FileOverrides.In(format))
-}
+// isDrift reports whether apply would keep an allow that the file's list should probably have, because it lifts the
+// limit. o may be nil.
+func isDrift(o *api.Override) bool { return hasUnknownOwner(o) && o.Action == api.ActionAllow }
 
 // drift returns the overrides that docs[i] doesn't list, and that [isDrift] accepts.
 func (p *plan) drift(i int) (ids []api.OverrideID) {
 	listed := byID(p.docs[i].Overrides)
 	for j := range p.stored[i] {
 		o := overrides.Permanent(&p.stored[i][j])
-		if isDrift(o, p.format) && listed[o.ID()] == nil {
+		if isDrift(o) && listed[o.ID()] == nil {
 			ids = append(ids, o.ID())
 		}
 	}
@@ -174,12 +167,8 @@ func (p *plan) noteDrift(w io.Writer, i int) {
 	if ids == nil {
 		return
 	}
-	why := "no file has set them"
-	if !formats.FileOverrides.In(p.format) {
-		why = "the cluster can't record who set them until you finalize the upgrade"
-	}
-	fmt.Fprintf(w, "note: policy %s has %s that the file doesn't list. They stay, because %s. "+
-		"List them in the file, or remove them:\n", name, describe.Count(len(ids), "override", "overrides"), why)
+	fmt.Fprintf(w, "note: policy %s has %s that the file doesn't list. They stay, because no file has set them. "+
+		"List them in the file, or remove them:\n", name, describe.Count(len(ids), "override", "overrides"))
 	for _, id := range ids[:min(len(ids), maxOverrideWarnings)] {
 		fmt.Fprintln(w, " ", describe.RemoveCommand(name, id))
 	}
