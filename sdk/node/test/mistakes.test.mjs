@@ -1,6 +1,9 @@
 // Natural programs get the right bill and limit, or an error that names the fix.
 import assert from "node:assert/strict";
 import { createHash, randomUUID } from "node:crypto";
+import { once } from "node:events";
+import { connect } from "node:http2";
+import { text } from "node:stream/consumers";
 import { pipeline } from "node:stream/promises";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -197,6 +200,46 @@ test("a key or cost that reads an unparsed body is an error", async (t) => {
       else assert.match(own.errors.pop().message, /preHandler in Fastify, or after the body parser in Express/);
     }
   }
+});
+
+test("a key or cost may read a body that no parser will provide", async (t) => {
+  const own = reportingClient(t);
+  const options = { policy: await newPolicy(daily), cost: (request) => request.body?.items?.length ?? 1 };
+  const inFastify = async (hook) => {
+    const app = Fastify().addHook(hook, forFastify(own, options));
+    app.removeAllContentTypeParsers();
+    app.addContentTypeParser("*", (request, payload, done) => done()); // leaves the stream to the handler
+    return (await app.all("/", (request) => text(request.raw)).ready()).routing;
+  };
+  const inExpress = express().use(forExpress(own, options), (request, response) => request.pipe(response));
+  const early = [inExpress, await inFastify("onRequest"), await inFastify("preParsing")];
+  const late = await inFastify("preHandler");
+  for (const [ifEarly, type, body] of [
+    [200, "application/json"],
+    [200, "application/x-www-form-urlencoded"],
+    [200, "application/x-ndjson", "{}\n{}\n"],
+    [200, "application/jsonl", "{}\n{}\n"],
+    [500, "Application/JSON; charset=utf-8", "{}"],
+    [500, "application/vnd.api+json", "{}"],
+    [500, "application/x-www-form-urlencoded", "a=1"],
+  ]) {
+    for (const listener of [...early, late]) {
+      const { url } = await serve(t, listener);
+      const request = body ? { method: "POST", body: new Blob([body]).stream(), duplex: "half" } : { method: "DELETE" };
+      const response = await fetch(url, { ...request, headers: { "Content-Type": type } });
+      assert.equal(response.status, listener === late ? 200 : ifEarly, `${request.method} ${type}`);
+      if (response.ok) assert.equal(await response.text(), body ?? "");
+    }
+  }
+});
+
+test("an unparsed body without a length is an error in HTTP/2", async (t) => {
+  const limit = forFastify(reportingClient(t), { policy: await newPolicy(daily), key: ({ body }) => body?.email });
+  const app = Fastify({ http2: true }).post("/", { onRequest: limit }, () => "hello");
+  const session = connect(await app.listen({ host: "127.0.0.1", port: 0 }));
+  t.after(() => (session.destroy(), app.close()));
+  const request = session.request({ ":method": "POST", "content-type": "application/json" }).end("{}");
+  assert.equal((await once(request, "response"))[0][":status"], 500);
 });
 
 test("a customer who hangs up on a stream pays the estimate", async (t) => {

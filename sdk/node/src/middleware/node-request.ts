@@ -86,12 +86,27 @@ function ipIfSentBy(request: NodeRequest, peer: string, hops: string[]): string 
   }
 }
 
-/** Express's parsers always create `body`. In Fastify it always exists, and parsing JSON or a form defines it. */
+/** Matches forms and JSON documents, but not the types that handlers read as a stream, such as NDJSON. */
+const PARSED_TYPES = /[/+]json\s*(?:;|$)|urlencoded/i;
+
+/** Express's parsers always create `body`. In Fastify it always exists, and a parser may leave it undefined. */
 function awaitsParser(request: NodeRequest): boolean {
   const { headers = {}, method = "GET" } = request;
-  if (!/json|urlencoded/i.test(headers["content-type"] ?? "")) return false;
-  if (["GET", "HEAD"].includes(method) || headers["content-length"] === "0") return false;
-  return "raw" in request ? request.body === undefined && !request.is404 : !("body" in request);
+  if (["GET", "HEAD"].includes(method) || !mayHaveBody(headers)) return false;
+  if (!PARSED_TYPES.test(headers["content-type"] ?? "")) return false;
+  if (!("raw" in request)) return !("body" in request);
+  return request.body === undefined && !request.is404 && !isPastFastifyParser(request);
+}
+
+function mayHaveBody(headers: IncomingHttpHeaders): boolean {
+  if (headers["content-length"] !== undefined) return Number(headers["content-length"]) > 0;
+  return "transfer-encoding" in headers || ":method" in headers; // HTTP/2 needs neither header for a body
+}
+
+/** Fastify doesn't expose a request's phase, but has set both symbols by then. If it renames one, this is false. */
+function isPastFastifyParser(request: NodeRequest): boolean {
+  const names = Object.getOwnPropertySymbols(request).map((symbol) => symbol.description);
+  return names.includes("fastify.RequestPayloadStream") && names.includes("fastify.request.contentType");
 }
 
 /** If a request's body hasn't been parsed yet, this records until `stop` whether it is read anyway. */
