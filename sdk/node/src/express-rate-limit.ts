@@ -5,6 +5,7 @@ import type { ClientRateLimitInfo, Options, Store } from "express-rate-limit";
 import type { Client, ResetOptions } from "./client.js";
 import { setHeaders } from "./middleware/headers.js";
 import { addressKey, toKey } from "./middleware/keys.js";
+import { beforeLastBytes, holdBack } from "./middleware/node-hold-back.js";
 import { checkProxies, ipOf, SetupError } from "./middleware/node-request.js";
 import { performance } from "./timers.js";
 import type { Decision, LimitState, State } from "./types/decision.js";
@@ -121,9 +122,7 @@ class PolicyStore implements Store {
     const headers = headersOf(decision, this.#wanted);
     setHeaders(headers, (name) => response.getHeader(name), (name, value) => response.setHeader(name, value));
     const skips = this.#wanted.skipFailedRequests || this.#wanted.skipSuccessfulRequests;
-    if (skips && wasCharged(decision)) {
-      finished(response, () => void this.#refundIfSkipped(take, request, response).catch(this.#client.onError));
-    }
+    if (skips && wasCharged(decision)) this.#settleAtEnd(take, request, response);
     return limitOf(decision);
   };
 
@@ -148,12 +147,24 @@ class PolicyStore implements Store {
     return toKey(usesOurNetworks(this.#wanted) && typeof key === "string" && isIPv6(key) ? addressKey(key) : key);
   }
 
-  async #refundIfSkipped(take: Take, request: Request, response: Response): Promise<void> {
+  #settleAtEnd(take: Take, request: Request, response: Response): void {
+    let settled: Promise<void> | undefined;
+    // It starts in a microtask, so that `requestWasSuccessful` sees what a handler sets right after responding.
+    const settle = (isComplete: boolean) => (settled ??= Promise.resolve()
+      .then(() => this.#refundIfSkipped(take, request, response, isComplete))
+      .catch(this.#client.onError));
+    beforeLastBytes(response, (method) => {
+      if (!settled) holdBack(response, [settle(method !== "destroy")]);
+    });
+    finished(response, () => void settle(response.writableEnded));
+  }
+
+  async #refundIfSkipped(take: Take, request: Request, response: Response, isComplete: boolean): Promise<void> {
     const { requestWasSuccessful = () => response.statusCode < 400, ...skip } = this.#wanted;
     // A caller who hangs up on a good answer has had some of it, so that request has neither failed nor succeeded.
-    const answered = response.writableEnded || response.headersSent;
+    const answered = isComplete || response.headersSent;
     const failed = !answered || !(await requestWasSuccessful(request, response));
-    const skipped = failed ? skip.skipFailedRequests : skip.skipSuccessfulRequests && response.writableEnded;
+    const skipped = failed ? skip.skipFailedRequests : skip.skipSuccessfulRequests && isComplete;
     if (skipped) await Promise.all(refundsOf(take).map((refund) => this.#client.refund(...refund)));
   }
 }

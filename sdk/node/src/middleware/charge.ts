@@ -77,11 +77,16 @@ export class Charge {
     await Promise.all([wanted && this.#return("refund", () => this.#refund()), this.release()]);
   }
 
-  /** The handler has set a status for a caller who is still there. */
-  async answered(status: number): Promise<void> {
+  /** The handler has set a status for a caller who is still there. Without a promise, there is nothing to wait for. */
+  answered(status: number): Promise<void> | undefined {
     const refundIf = this.#refundIf;
     this.#refundIf = undefined;
-    if (refundIf) await this.#return("refund", async () => (await refundIf(status)) && this.#refund());
+    try {
+      const wanted = refundIf?.(status);
+      if (wanted) return this.#return("refund", async () => (await wanted) && this.#refund());
+    } catch (error) {
+      this.#report("could not refund a request", error);
+    }
   }
 
   async release(): Promise<void> {

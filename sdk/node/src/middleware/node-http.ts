@@ -4,6 +4,7 @@ import { type Limiter, type Rejection, Stack, STACK } from "./chain.js";
 import type { Charge } from "./charge.js";
 import { type HeaderValues, setHeaders } from "./headers.js";
 import { delayHangUp, hasHungUp, repeatClose } from "./node-hang-ups.js";
+import { holdBack } from "./node-hold-back.js";
 import { releaseAtEnd } from "./node-permits.js";
 
 /** Express extends the response of node:http, and Fastify wraps it. */
@@ -45,7 +46,8 @@ function followStatus(charge: Charge, response: ServerResponse): void {
   const writeHead = response.writeHead.bind(response) as (...args: unknown[]) => ServerResponse;
   response.writeHead = (...args: unknown[]) => {
     const result = writeHead(...args);
-    if (!hasHungUp(response)) void charge.answered(response.statusCode);
+    const refund = hasHungUp(response) ? undefined : charge.answered(response.statusCode);
+    if (refund) holdBack(response, [refund]);
     return result;
   };
 }

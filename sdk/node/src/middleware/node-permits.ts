@@ -3,10 +3,11 @@
 import type { ServerResponse } from "node:http";
 import { Socket } from "node:net";
 import { Readable } from "node:stream";
-import { type Charge, waitAtMost } from "./charge.js";
-import { intercept, type Method } from "./intercept.js";
+import type { Charge } from "./charge.js";
+import { intercept } from "./intercept.js";
+import { beforeLastBytes, holdBack } from "./node-hold-back.js";
 
-const PERMITS = Symbol.for("rlstore.permits"); // of a response; they end together, so it is held back only once
+const PERMITS = Symbol.for("rlstore.permits"); // of a response; they end together
 const MAX_UNSENT_BYTES = 1 << 20; // a slow caller may need long for more, so its permit lasts until they are sent
 
 export function releaseAtEnd(charge: Charge, response: ServerResponse): void {
@@ -28,7 +29,7 @@ export function releaseAtEnd(charge: Charge, response: ServerResponse): void {
     isComplete = true;
     const isSending = !isClosed && method !== "destroy" && response.req?.socket instanceof Socket;
     if (isSending && unsent > MAX_UNSENT_BYTES) return;
-    if (permits.length > 0) holdBack(response, waitAtMost(release()));
+    if (permits.length > 0) holdBack(response, release());
   });
   response.on("pipe", (piped: Readable) => {
     source = piped;
@@ -79,35 +80,4 @@ function onProducerEnd(source: Readable & { writableEnded?: boolean }, callback:
 function serverHasClosed({ req }: ServerResponse): boolean {
   if (req?.httpVersionMajor !== 1 || !req.socket?.destroyed) return false;
   return !req.socket.readableEnded && !("code" in Object(req.socket.errored));
-}
-
-/** With a `Content-Length`, the caller has the whole response after the last `write`, even before `end`. */
-function beforeLastBytes(response: ServerResponse, callback: (method: string, unsent: number) => void): void {
-  let written = 0;
-  let sent = 0;
-  response.on("drain", () => (sent = written));
-  intercept(response, ["end", "destroy", "write"], (proceed, name, [chunk, encoding]) => {
-    const isData = typeof chunk === "string" || ArrayBuffer.isView(chunk);
-    if (isData) written += Buffer.byteLength(chunk as string, encoding as BufferEncoding);
-    if (name !== "write" || written >= Number(response.getHeader("Content-Length"))) callback(name, written - sent);
-    return proceed();
-  });
-}
-
-/**
- * Keeps the rest of a response from its caller, whose next request may reach another process. That happens beneath the
- * response, because frameworks rely on `end()` taking effect at once. Adapters without a socket wait for its events.
- */
-function holdBack(response: ServerResponse & { stream?: object }, until: Promise<void>): void {
-  const socket = response.socket instanceof Socket ? response.socket : undefined;
-  const wire = response.req?.httpVersionMajor === 2 ? response.stream : socket;
-  const calls: Method[] = [];
-  const restore = intercept(wire ?? response, wire ? ["_write", "_writev", "_final", "destroy"] : ["emit"], (call) => {
-    calls.push(call);
-    return wire ?? true;
-  });
-  void until.then(() => {
-    restore();
-    for (const call of calls) call();
-  });
 }
