@@ -20,6 +20,38 @@ test("an allowed request doesn't need its signal", async (t) => {
   assert.equal(signal.mock.callCount(), 0);
 });
 
+test("a text doesn't become a stream, and a shared response keeps no visitor's headers", async (t) => {
+  const listener = getRequestListener((...args) => app.fetch(...args)); // replaces the global Response
+  const shared = new Response("hello");
+  const body = t.mock.fn(() => new Blob(["hello"]).stream());
+  Object.defineProperty(shared, "body", { get: body });
+  const app = new Hono().use(limit("a")).get("/", () => shared);
+  const { get } = await serve(t, listener);
+  for (let i = 0; i < 2; i++) {
+    const response = await get();
+    assert.deepEqual([response.body, response.headers.get("RateLimit")], ["hello", HEADERS.RateLimit]);
+  }
+  assert.deepEqual([body.mock.callCount(), shared.headers.get("RateLimit")], [0, null]);
+});
+
+test("outer middleware sees the whole response, with our headers", async (t) => {
+  let seen;
+  const outer = async (c, next) => {
+    await next();
+    c.res.headers.set("Outer", c.res.headers.get("RateLimit"));
+    const { status, statusText, headers } = c.res;
+    seen = [status, statusText, headers.get("Outer"), headers.getSetCookie(), await c.res.clone().text()];
+  };
+  const handle = () => {
+    const response = new Response("hello", { status: 201, statusText: "Made", headers: { "Set-Cookie": "a=1" } });
+    response.headers.append("Set-Cookie", "b=2");
+    return response;
+  };
+  const app = await start(t, new Hono().use(outer, limit("a")).get("/", handle));
+  assert.equal((await app.get()).headers.get("RateLimit"), HEADERS.RateLimit);
+  assert.deepEqual(seen, [201, "Made", HEADERS.RateLimit, ["a=1", "b=2"], "hello"]);
+});
+
 test("a cache behind the limit doesn't store a visitor's headers", async (t) => {
   const stored = [];
   const cache = (c, next) => next().then(() => void stored.push(c.res.clone()));

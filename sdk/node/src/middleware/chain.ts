@@ -85,7 +85,7 @@ export class Stack {
 }
 
 /** The property of a request that has its {@link Stack}. It is the same if a process loads the package twice. */
-export const STACK: symbol = Symbol.for("rlstore.stack");
+export const STACK: unique symbol = Symbol.for("rlstore.stack");
 
 /** Nobody reads this response, but a log may show nginx's status for a caller who has hung up. */
 export const LEFT: Rejection = rejection(499, "The caller has hung up");

@@ -22,10 +22,9 @@ export async function admit<Args extends [request: unknown, response: AnyRespons
   limiter: Limiter<Args>,
   ...args: Args
 ): Promise<Rejection | undefined> {
-  const response = rawOf(args[1]);
+  const response: ServerResponse & { [STACK]?: Stack } = rawOf(args[1]);
   const isOver = () => hasHungUp(response) || response.writableEnded; // say, a timeout has answered meanwhile
-  const stack = (Reflect.get(response, STACK) as Stack | undefined) ?? new Stack(isOver);
-  Reflect.set(response, STACK, stack);
+  const stack = (response[STACK] ??= new Stack(isOver));
   if (response.headersSent) stack.charges.length = 0; // a handler has served the request, and then called next()
   const { charge, rejection } = await delayHangUp(response, limiter.decide(stack, args, response.req));
   if (!rejection && hasHungUp(response)) repeatClose(response);

@@ -55,6 +55,8 @@ const PING_TIMEOUT_MS = 1000; // like that of an attempt
 export class Endpoint {
   failures: Failures = new Failures();
   readonly #url: URL;
+  readonly #target: http.RequestOptions;
+  readonly #basePath: string;
   readonly #clock: Clock;
   readonly #secure: boolean;
   readonly #trust: https.AgentOptions;
@@ -70,6 +72,8 @@ export class Endpoint {
   constructor(endpoint: string, { token, ca, plainToken }: ConnectionOptions, clock: Clock) {
     if (!/^https?:\/\//.test(endpoint)) throw new TypeError("an endpoint must be a URL such as http://127.0.0.1:8101");
     this.#url = new URL(endpoint);
+    this.#target = urlToHttpOptions(this.#url);
+    this.#basePath = this.#url.pathname.replace(/\/$/, "");
     this.#clock = clock;
     this.#secure = this.#url.protocol === "https:";
     this.#trust = ca ? { ca, allowPartialTrustChain: true } : {}; // ignored before Node.js 20.18 and 22.9
@@ -165,10 +169,14 @@ export class Endpoint {
     for (const socket of this.#staleUntil > -Infinity ? Object.values(this.#agent.freeSockets).flat() : []) {
       if (socket && (this.#answeredAt.get(socket) ?? 0) <= this.#staleUntil) socket.destroy();
     }
+    const { protocol, hostname, port, auth } = this.#target;
     return new Promise((resolve, reject) => {
       const request: http.ClientRequest = (this.#secure ? https : http).request({
-        ...urlToHttpOptions(this.#url),
-        path: this.#url.pathname.replace(/\/$/, "") + path,
+        protocol,
+        hostname,
+        port,
+        auth,
+        path: this.#basePath + path,
         method,
         agent: this.#agent,
         lookup: this.#lookup.forAttempt(() => request.destroyed),
