@@ -1,10 +1,12 @@
 // Command features prints the CPU time of each feature through each interface, at a usual size and at ten times that.
-// A question about one key should not grow, and a job on all keys should grow tenfold.
+// A question about one key should not grow, and a job on all keys should grow tenfold. It then compares the CPU time of
+// the Node.js middleware with rate-limiter-flexible.
 //
 //	make features
 //	make features FEATURES="-size 100000 -only dashboard"
+//	make features FEATURES="-only middleware"
 //
-// It reads CPU times from /proc, so it needs Linux. The SDKs need node and Python.
+// It reads CPU times from /proc, so it needs Linux. The SDKs need node and Python, and the comparison needs Redis.
 package main
 
 import (
@@ -15,8 +17,10 @@ import (
 	"io"
 	"log"
 	"os"
+	"os/exec"
 	"os/signal"
 	"regexp"
+	"slices"
 	"syscall"
 	"time"
 )
@@ -53,7 +57,39 @@ func main() {
 	}
 }
 
+func (o options) selects(feature, via string) bool {
+	return o.only.MatchString(feature) || o.only.MatchString(via)
+}
+
 func run(ctx context.Context, o options, out io.Writer) error {
+	jobs := slices.DeleteFunc(append(callJobs(), operatorJobs()...), func(j job) bool {
+		return !o.selects(j.feature, j.via)
+	})
+	if len(jobs) > 0 {
+		if err := runJobs(ctx, o, jobs, out); err != nil {
+			return err
+		}
+	}
+	if !o.selects("middleware", nodeJS) {
+		return nil
+	}
+	return compareMiddleware(ctx, o, out)
+}
+
+// compareMiddleware runs a script that starts its own node and Redis.
+func compareMiddleware(ctx context.Context, o options, out io.Writer) error {
+	cmd := exec.CommandContext(ctx, "node", "sdk/node/bench/middleware.mjs")
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // so that it stops them
+	cmd.Env = append(os.Environ(), "RLSTORE_BIN="+o.bin)
+	cmd.Stdout = out
+	cmd.Stderr = os.Stderr
+	if err := cmd.Run(); err != nil {
+		return fmt.Errorf("middleware through %s: %w", nodeJS, err)
+	}
+	return nil
+}
+
+func runJobs(ctx context.Context, o options, jobs []job, out io.Writer) error {
 	usual, err := newWorld(ctx, o, o.size)
 	defer usual.close()
 	if err != nil {
@@ -67,10 +103,7 @@ func run(ctx context.Context, o options, out io.Writer) error {
 	const row = "%-28s %-16s %10v %10v %10v %10v %7v\n"
 	fmt.Fprintf(out, "Microseconds of CPU time per operation, with %d and %d customers\n", usual.size, large.size)
 	fmt.Fprintf(out, row, "feature", "interface", "node", "rest", "node ×10", "rest ×10", "growth")
-	for _, j := range append(callJobs(), operatorJobs()...) {
-		if !o.only.MatchString(j.feature) && !o.only.MatchString(j.via) {
-			continue
-		}
+	for _, j := range jobs {
 		a, errUsual := measure(ctx, usual, j)
 		b, errLarge := measure(ctx, large, j)
 		if err := cmp.Or(errUsual, errLarge); err != nil {

@@ -13,7 +13,7 @@ compare: ## compare with Redis 8.8, etcd and the last release; COMPARE sets flag
 	bench/compare/compare.sh $(COMPARE)
 
 .PHONY: features
-features: build ## measure each feature through each interface at two sizes; FEATURES sets flags, such as "-only CLI"
+features: build ## measure each feature through each interface at two sizes, and the Node.js middleware; FEATURES sets flags, such as "-only CLI"
 	cd sdk/node && npm ci --silent && node build.mjs
 	$(GO) run ./bench/features -python $(PYTHON) $(FEATURES)
 
