@@ -9,13 +9,18 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"errors"
+	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/client/rlhttp"
 	"github.com/rlstore/rlstore/internal/util/backoff"
 	"github.com/rlstore/rlstore/internal/util/connerr"
 )
@@ -32,6 +37,8 @@ type goCall struct {
 	Priority, Fail            bool
 	Plan, Then, Action, Grant string
 	Amount                    int64
+	Peer                      string
+	ForwardedFor              string `json:"forwarded_for"`
 	OnExpiry                  string `json:"on_expiry"`
 	TTLMS                     int    `json:"ttl_ms"`
 	HoldMS                    int    `json:"hold_ms"`
@@ -212,12 +219,24 @@ func (call goCall) run(ctx context.Context, c *client.Client) (answer, error) {
 	case "credits":
 		r, err := c.Credits(ctx, policy, key)
 		return described(client.State{Credits: r.Balance}), err
+	case "visit":
+		return call.visit(c), nil
 	case "leave":
 		return answer{}, nil
 	case "close":
 		return answer{}, c.Close()
 	}
 	panic("unknown op " + call.Op)
+}
+
+// visit passes a mock request through the middleware.
+func (call goCall) visit(c *client.Client) answer {
+	r, w := httptest.NewRequest("GET", "/", nil), httptest.NewRecorder()
+	r.RemoteAddr = net.JoinHostPort(call.Peer, "80")
+	r.Header.Set("X-Forwarded-For", call.ForwardedFor)
+	limit := rlhttp.New(c, call.Policy, rlhttp.OnError(func(*http.Request, error) {}))
+	limit(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})).ServeHTTP(w, r)
+	return answer{Result: strconv.Itoa(w.Code)}
 }
 
 func (call goCall) takeAtomically(ctx context.Context, c *client.Client) (answer, error) {

@@ -3,7 +3,6 @@ package middleware
 import (
 	"context"
 	"errors"
-	"net/netip"
 	"reflect"
 	"strings"
 	"sync"
@@ -18,9 +17,6 @@ import (
 
 // These checks find keys that would charge the wrong caller, or expose a secret. Each fails only its own request.
 
-// istioSidecar is the sidecar's IPv6 source address. Unlike 127.0.0.6, it isn't a loopback address.
-var istioSidecar = netip.MustParseAddr("::6")
-
 // IsInternalProxy reports whether peer is a private or loopback address that has forwarded a request for another one.
 func IsInternalProxy(peer string, forwardedFor []string) bool {
 	hops := strings.Join(forwardedFor, ",")
@@ -33,7 +29,7 @@ func IsInternalProxy(peer string, forwardedFor []string) bool {
 			return false
 		}
 	}
-	return address.IsPrivate() || address.IsLoopback() || address == istioSidecar
+	return clientip.IsPrivate(address)
 }
 
 // IsSameMethod reports whether two functions are values of the same method, whatever their receivers. It tells our key

@@ -89,6 +89,18 @@ func IsLoopback(host string) bool {
 	return host == "localhost" || err == nil && ip.Unmap().IsLoopback()
 }
 
+var (
+	sharedSpace  = netip.MustParsePrefix("100.64.0.0/10") // RFC 6598; some clouds and VPNs use it as a private network
+	istioSidecar = netip.MustParseAddr("::6")             // unlike 127.0.0.6, it isn't a loopback address
+)
+
+// IsPrivate reports whether ip belongs to this machine or an internal network, where a peer that sends X-Forwarded-For
+// is probably a proxy. The SDKs have the same list, which sdk/scenarios.json checks.
+func IsPrivate(ip netip.Addr) bool {
+	isLocal := ip.IsLoopback() || ip.IsLinkLocalUnicast() || ip == istioSidecar
+	return isLocal || ip.IsPrivate() || sharedSpace.Contains(ip)
+}
+
 // IsHopList reports whether proxies append to this header, so that its first entries are the caller's own text.
 func IsHopList(header string) bool {
 	return strings.EqualFold(header, "X-Forwarded-For") || strings.EqualFold(header, "Forwarded")

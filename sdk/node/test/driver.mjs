@@ -2,6 +2,7 @@
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
+import { rateLimit } from "../dist/fetch.js";
 import { Client, DeniedError, RlstoreError } from "../dist/index.js";
 
 class WorkFailed extends Error {}
@@ -29,6 +30,14 @@ async function work(call, signal, { decision, commit }) {
 function edit(send) {
   const again = (error) => (error.outcome === "unknown" ? edit(send) : failure(error));
   return send().then((override) => answer("ok", override), again);
+}
+
+/** Passes a mock request through the middleware, with the bindings of Hono's server. */
+async function visit(client, { policy, peer, forwarded_for: forwardedFor }) {
+  const incoming = { socket: { remoteAddress: peer }, headers: { "x-forwarded-for": forwardedFor } };
+  const handler = rateLimit(client, { policy, address: () => peer }, () => new Response());
+  const { status } = await handler(new Request("http://localhost/"), { incoming });
+  return { result: String(status) };
 }
 
 async function run(client, call) {
@@ -73,6 +82,8 @@ async function run(client, call) {
       return answer("ok", await client.voidCredits(policy, key, call.grant));
     case "credits":
       return answer("ok", await client.credits(policy, key));
+    case "visit":
+      return visit(client, call);
     case "leave":
       callers.abort(new Left());
       callers = new AbortController();

@@ -8,6 +8,7 @@ import threading
 import time
 
 import rlstore
+from rlstore import asgi, wsgi
 from rlstore._clock import Clock
 from rlstore._core import Nap
 
@@ -39,7 +40,33 @@ def configure(kind):
     )
 
 
+def visit_wsgi(client, call):
+    """Pass a mock request through the middleware, and return the status."""
+
+    def app(_, start_response):
+        start_response("200 OK", [])
+        return []
+
+    statuses = []
+    environ = {"REQUEST_METHOD": "GET", "REMOTE_ADDR": call["peer"], "HTTP_X_FORWARDED_FOR": call["forwarded_for"]}
+    list(wsgi.RateLimitMiddleware(app, client, call["policy"])(environ, lambda status, *_: statuses.append(status)))
+    return int(statuses[0].split()[0])
+
+
+async def visit_asgi(client, call):
+    async def app(_scope, _receive, send):
+        await send({"type": "http.response.start", "status": 200})
+        await send({"type": "http.response.body"})
+
+    sent, headers = asyncio.Queue(), [(b"x-forwarded-for", call["forwarded_for"].encode())]
+    scope = {"type": "http", "method": "GET", "path": "/", "client": (call["peer"], 80), "headers": headers}
+    await asgi.RateLimitMiddleware(app, client, call["policy"])(scope, asyncio.Queue().get, sent.put)
+    return sent.get_nowait()["status"]
+
+
 def invoke(client, call):
+    if call["op"] == "visit":
+        return (visit_asgi if isinstance(client, rlstore.AsyncClient) else visit_wsgi)(client, call)
     if call["op"] == "close":
         return client.close()
     if call["op"] == "leave":
@@ -62,6 +89,8 @@ def invoke(client, call):
 def describe(result):
     if result is None:
         return {"result": "ok"}
+    if isinstance(result, int):
+        return {"result": str(result)}
     if isinstance(result, list):
         return describe(result[0])
     if isinstance(result, rlstore.Override):

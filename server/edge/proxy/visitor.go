@@ -60,15 +60,8 @@ func (t trust) visitorOf(r *http.Request) (visitor, error) {
 	case isForwarded:
 	case onUnixSocket || t.proxies.Contains(peer):
 		return visitor{}, errNoHeader
-	case !t.isSet && forwardedFor != nil && isPrivate(peer):
+	case !t.isSet && forwardedFor != nil && clientip.IsPrivate(peer):
 		return visitor{}, errNoTrust
 	}
 	return visitor{address, isForwarded}, nil
-}
-
-// sharedSpace (RFC 6598) is what some Kubernetes clusters and VPNs use instead of a private network.
-var sharedSpace = netip.MustParsePrefix("100.64.0.0/10")
-
-func isPrivate(ip netip.Addr) bool {
-	return ip.IsPrivate() || ip.IsLoopback() || ip.IsLinkLocalUnicast() || sharedSpace.Contains(ip)
 }

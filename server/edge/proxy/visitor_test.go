@@ -19,6 +19,8 @@ func TestTheAddressIsNeverGuessed(t *testing.T) {
 		{"", "127.0.0.1:1", "192.0.2.1", errNoTrust},
 		{"", "10.0.0.1:1", "192.0.2.1", errNoTrust},
 		{"", "100.64.0.1:1", "192.0.2.1", errNoTrust},
+		{"", "169.254.1.1:1", "192.0.2.1", errNoTrust},
+		{"", "[::6]:1", "192.0.2.1", errNoTrust},
 		{"", "[fd00::1]:1", "192.0.2.1", errNoTrust},
 		{"", socket, "192.0.2.9, 192.0.2.1", "192.0.2.1"},
 		{"", socket, "", errNoHeader},

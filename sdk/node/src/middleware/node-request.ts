@@ -17,8 +17,13 @@ export interface NodeRequest {
 /** A mistake in the application's setup that only a request can reveal. It fails just that request. */
 export class SetupError extends NotAppliedError {}
 
-/** Matches the keys of loopback and private addresses (RFC 1918 and RFC 4193). Istio's ::6 is in ::/64. */
-const INTERNAL = /^(?:10|127|192\.168|172\.(?:1[6-9]|2\d|3[01]))\.|^f[cd][\da-f]{2}:|^::\/64$/;
+/** Match the keys of the addresses in Go's `clientip.IsPrivate`. Both ::1 and Istio's ::6 are in ::/64. */
+const INTERNAL = [
+  /^(?:10|127|169\.254|192\.168)\./,
+  /^172\.(?:1[6-9]|2\d|3[01])\./, // 172.16.0.0/12
+  /^100\.(?:6[4-9]|[7-9]\d|1[01]\d|12[0-7])\./, // 100.64.0.0/10
+  /^f[cd][\da-f]{2}:|^fe[89ab][\da-f]:|^::\/64$/,
+];
 
 const TRUST_ADVICE =
   `set "trust proxy" in Express or trustProxy in Fastify to your proxies' network, such as "10.0.0.0/8" ` +
@@ -58,7 +63,7 @@ export function checkPeer(request: NodeRequest, address: string | null | undefin
 
 function checkForwarder(hops: string[], key: string | undefined, advice: string): void {
   if (!key || hops.length === 0) return;
-  if (!INTERNAL.test(key) || hops.some((hop) => addressKey(hop) === key)) return;
+  if (!INTERNAL.some((network) => network.test(key)) || hops.some((hop) => addressKey(hop) === key)) return;
   const problem = `requests with X-Forwarded-For would all share the bucket of the proxy's address ${key}`;
   throw new SetupError("untrusted-proxy", `${problem}; ${advice}`);
 }

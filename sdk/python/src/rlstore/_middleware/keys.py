@@ -5,8 +5,8 @@ import re
 from collections.abc import Iterable
 from ipaddress import IPv4Address, IPv6Address, IPv6Network, ip_address, ip_network
 
-# `is_private` would also match documentation ranges and other reserved networks.
-_PRIVATE = [ip_network(each) for each in ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7")]
+# As in Go's clientip.IsPrivate. `is_private` would also match documentation ranges and other reserved networks.
+_PRIVATE = list(map(ip_network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7")))
 _ISTIO_SIDECAR = IPv6Address("::6")  # over IPv4, it connects from 127.0.0.6, which is a loopback address
 _UWSGI_UNIX_PEER = "0.0.0.0"  # the address that uWSGI reports on a Unix socket
 _SCHEME = re.compile(rb"\A(bearer|basic)[ \t]+", re.IGNORECASE)
@@ -64,7 +64,8 @@ def is_untrusted_proxy(peer: str, forwarded_for: str) -> bool:
     ip = _parse(peer) if forwarded_for else None
     if ip is None:
         return False
-    is_internal = ip.is_loopback or ip == _ISTIO_SIDECAR or any(ip in network for network in _PRIVATE)
+    is_local = ip.is_loopback or ip.is_link_local or ip == _ISTIO_SIDECAR
+    is_internal = is_local or any(ip in network for network in _PRIVATE)
     return is_internal and all(_parse(hop.strip()) != ip for hop in forwarded_for.split(","))
 
 
