@@ -70,7 +70,7 @@ func (t *waitingTake) wait(ctx context.Context, call *line.Call[Decision]) (Deci
 		case isPassingOutage(ctx, err) && call.SitOutOutage():
 			continue
 		case err == nil && t.polls && d.mayPassIn(left):
-			call.Poll(d, d.RetryAfter)
+			call.Poll(d, d.RetryAfter, d.answerForLine())
 			continue
 		case err != nil || !d.Allowed:
 			return d, err

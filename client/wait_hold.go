@@ -56,7 +56,7 @@ func (c *Client) awaitHold(ctx context.Context, item batcher.Item,
 			if item.Kind == wire.Reserve && c.isHopeless(ctx, &item, &d, left, &peekedAt) {
 				return d, nil
 			}
-			call.Poll(d, d.RetryAfter)
+			call.Poll(d, d.RetryAfter, d.answerForLine())
 		case err == nil && d.Allowed:
 			call.Allowed(d, d.answerForLine())
 			return d, nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,7 +19,10 @@ name: provider
 limits: [{rate: 1, per: 1s, burst: 1}]
 ---
 name: slots
-limits: [{algorithm: concurrency, max: 1}]`
+limits: [{algorithm: concurrency, max: 1}]
+---
+name: two-slots
+limits: [{algorithm: concurrency, max: 2}]`
 
 // withProvider runs a test in fake time. The key jobs of the policy provider has just been used.
 func withProvider(t *testing.T, test func(t *testing.T, c *client.Client, link *link, store *rltest.Store)) {
@@ -131,6 +135,74 @@ func TestAWaitForAPermitBacksOffButMissesNoRelease(t *testing.T) {
 			testutil.Equal(t, name, p.Allowed, true)
 			testutil.Between(t, name+": the wait", time.Since(start), tc.release, tc.latest)
 			testutil.Between(t, name+": the requests", link.requests.Load()-before, 2, 20)
+		})
+	}
+}
+
+func TestClientsThatShareAPermitAllGetIt(t *testing.T) {
+	const job = 100 * time.Millisecond
+	for _, policy := range []string{"slots", "two-slots"} {
+		withStore(t, providerPolicies, func(t *testing.T, store *rltest.Store) {
+			if policy == "two-slots" { // the first permit to expire is always this one
+				_, err := store.Client().Acquire(t.Context(), policy, "k")
+				testutil.Must(t, err)
+			}
+			var served, denied atomic.Int64
+			var workers sync.WaitGroup
+			end := time.Now().Add(200 * job)
+			for range 6 {
+				c := store.Client()
+				workers.Go(func() {
+					for time.Now().Before(end) {
+						p, err := c.Acquire(t.Context(), policy, "k", client.MaxWait(10*time.Second))
+						testutil.Must(t, err)
+						if !p.Allowed {
+							denied.Add(1)
+							continue
+						}
+						served.Add(1)
+						time.Sleep(job)
+						testutil.Must(t, p.Release(t.Context()))
+						time.Sleep(job)
+					}
+				})
+			}
+			workers.Wait()
+			testutil.Equal(t, policy+": denied jobs", denied.Load(), 0)
+			testutil.Between(t, policy+": served jobs", served.Load(), 172, 206)
+		})
+	}
+}
+
+func TestAWaitBacksOffOnlyWhileThePermitStaysHeld(t *testing.T) {
+	for name, tc := range map[string]struct {
+		every       time.Duration
+		isRenewed   bool
+		least, most int64 // requests in 30 seconds
+	}{
+		"handed over": {every: 100 * time.Millisecond, least: 450, most: 600},
+		"renewed":     {every: 10 * time.Second, isRenewed: true, least: 30, most: 55},
+	} {
+		withProvider(t, func(t *testing.T, c *client.Client, link *link, store *rltest.Store) {
+			holder := store.Client()
+			held, err := holder.Acquire(t.Context(), "slots", "k")
+			testutil.Must(t, err)
+			end, before := time.Now().Add(30*time.Second), link.requests.Load()
+			var waiter sync.WaitGroup
+			waiter.Go(func() { c.Acquire(t.Context(), "slots", "k", client.MaxWait(time.Until(end))) })
+			for time.Now().Before(end) {
+				time.Sleep(tc.every)
+				synctest.Wait() // so that the waiter can't slip in
+				if tc.isRenewed {
+					testutil.Must(t, held.Renew(t.Context(), 30*time.Second))
+					continue
+				}
+				testutil.Must(t, held.Release(t.Context()))
+				held, err = holder.Acquire(t.Context(), "slots", "k")
+				testutil.Must(t, err)
+			}
+			waiter.Wait()
+			testutil.Between(t, name+": the requests", link.requests.Load()-before, tc.least, tc.most)
 		})
 	}
 }

@@ -1,7 +1,6 @@
 package line
 
 import (
-	"cmp"
 	"container/list"
 	"context"
 	"errors"
@@ -24,12 +23,23 @@ type Wish struct {
 	RequestID string
 }
 
-// Answer describes an allowed call.
+// Answer describes the cluster's decision about a call.
 type Answer struct {
 	Commit   api.Commit
 	Revision uint64 // of its policy
 	Wait     time.Duration
 	Gates    []api.Gate // nil if they are unknown
+}
+
+// permitExpiries returns the sum of the cluster times at which the first and the last of the permits that deny a call
+// expire, or 0 if there are none. It changes when a permit changes hands, and also when one is renewed.
+func (a *Answer) permitExpiries() time.Duration {
+	for _, g := range a.Gates {
+		if g.Algorithm == api.AlgorithmConcurrency && g.RetryAfterMS > 0 && !g.Closed {
+			return 2*time.Duration(a.Commit.TimeNS) + time.Duration(g.RetryAfterMS+g.ResetAfterMS)*time.Millisecond
+		}
+	}
+	return 0
 }
 
 // Call is a place in a line. Only one goroutine may use it.
@@ -111,7 +121,7 @@ func (c *Call[D]) Expired() (denial *D, tooFarBy time.Duration) {
 }
 
 // Poll returns a denied call to its place in the queue.
-func (c *Call[D]) Poll(denial D, retryAfter time.Duration) {
+func (c *Call[D]) Poll(denial D, retryAfter time.Duration, a Answer) {
 	c.lines.mu.Lock()
 	defer c.lines.mu.Unlock()
 	c.line.isInOutage = false
@@ -119,7 +129,12 @@ func (c *Call[D]) Poll(denial D, retryAfter time.Duration) {
 	c.putBack(c.nextPoll(retryAfter, pollEvery))
 	// With further budgets, this client may release the permit under another name, which doesn't wake the line.
 	if l := c.line; c.wish.IsPermit && !l.name.hasAlso() {
-		l.stuckSince = cmp.Or(l.stuckSince, c.sent)
+		// While permits change hands, a line that backs off would lose each of them to a newer one.
+		expiries := a.permitExpiries()
+		if l.stuckSince.IsZero() || (expiries-l.permitExpiries).Abs() > rounding {
+			l.stuckSince = c.sent
+			l.permitExpiries = expiries
+		}
 		l.backoffUntil = c.nextPoll(retryAfter, min(c.sent.Sub(l.stuckSince), rarestPoll))
 	}
 }

@@ -192,8 +192,9 @@ type line[D any] struct {
 	pollAt  time.Time
 	hasNews bool // something has come back since the last ask
 
-	stuckSince   time.Time // when a permit was first denied since the last grant; zero if none was
-	backoffUntil time.Time // a call for a permit polls earlier only just before its time is up
+	stuckSince     time.Time     // the first denial since a permit last changed hands; zero after a grant
+	permitExpiries time.Duration // of that denial; see [Answer.permitExpiries]
+	backoffUntil   time.Time     // a call for a permit polls earlier only just before its time is up
 }
 
 func (l *line[D]) enqueue(c *Call[D], push func(any) *list.Element) {

@@ -4,6 +4,7 @@ import { createServer } from "node:http";
 import { text } from "node:stream/consumers";
 import { after, test } from "node:test";
 import { Client } from "../dist/index.js";
+import { permitExpiriesOf } from "../dist/waiting/gates.js";
 import { Line, Waiter } from "../dist/waiting/line.js";
 import { eventually, listen, startNode } from "./node.mjs";
 
@@ -134,8 +135,16 @@ test("a reservation keeps asking often, however far off the refill is", async ()
   assert.ok(await line.awaitAsk(call) > 0);
 });
 
-/** Denies a permit for `ms` on a mocked clock, and returns the times at which it was requested. */
-async function pollTimes(t, ms, maxWaitMs, buckets = ["one k"]) {
+/** A full concurrency limit, whose permits expire from `first` to `last`. */
+function expiring(now, first, last) {
+  return { algorithm: "concurrency", retry_after_ms: Math.ceil(first - now), reset_after_ms: Math.ceil(last - now) };
+}
+
+/**
+ * Denies a permit for `ms` on a mocked clock, and returns the times at which it was requested. `gateAt` returns the
+ * fields of the denial's gate at a time.
+ */
+async function pollTimes(t, ms, maxWaitMs, buckets = ["one k"], gateAt = (now) => expiring(now, DAY, DAY)) {
   let now = 1000;
   const clock = t.mock.method(performance, "now", () => now);
   const line = new Line(buckets);
@@ -145,7 +154,7 @@ async function pollTimes(t, ms, maxWaitMs, buckets = ["one k"]) {
   const times = [];
   while (await line.awaitAsk(call) > 0 && now < 1000 + ms) {
     times.push(now - 1000);
-    line.poll(call, DAY);
+    line.poll(call, DAY, { commit: { shard: 1, time_ns: now * 1e6 }, gates: [gateAt(now)] });
   }
   clock.mock.restore();
   return times;
@@ -158,6 +167,35 @@ test("a waiting permit backs off to a second, and asks again just before its tim
   assert.ok(times.slice(1).every((time, i) => time - times[i] <= mayPause(times[i])), String(times));
   assert.ok(times.at(-1) > 7940, String(times));
   assert.ok((await pollTimes(t, 8000, DAY, ["one k", "team k"])).length > 100, "with also, it doesn't back off");
+});
+
+test("a waiting permit backs off only while no permit changes hands", async (t) => {
+  const expiry = (now, everyMs) => now - (now % everyMs) + 60_000;
+  for (const [name, least, most, gateAt] of [
+    ["handed over", 450, 600, (now) => expiring(now, expiry(now, 100), expiry(now, 100))],
+    ["beside an older one", 450, 600, (now) => expiring(now, 60_000, expiry(now, 100))],
+    ["beside a longer one", 450, 600, (now) => expiring(now, expiry(now, 100), DAY)],
+    ["renewed", 30, 55, (now) => expiring(now, expiry(now, 10_000), expiry(now, 10_000))],
+    ["closed", 30, 40, () => ({ ...expiring(0, 60_000, 60_000), closed: true })],
+    ["free, but denied by another limit", 30, 40, () => expiring(0, 0, 0)],
+  ]) {
+    const { length } = await pollTimes(t, 30_000, DAY, ["one k"], gateAt);
+    assert.ok(length >= least && length <= most, `${name}: ${length} requests`);
+  }
+});
+
+test("a node's denials tell a waiting permit whether the permit has changed hands", async (t) => {
+  const acquire = async () => (await client.internal.acquire("one", "handed", {})).hold;
+  const [held, other] = [await acquire(), new Client({ endpoints: [node.url], timeoutMs: 30_000 })];
+  const poll = t.mock.method(Line.prototype, "poll");
+  const expiries = () => poll.mock.calls.map(({ arguments: [, , denial] }) => permitExpiriesOf(denial));
+  const waiting = other.withPermit("one", "handed", { maxWaitMs: DAY }, () => {});
+  t.after(() => other.close());
+  await eventually(() => assert.ok(poll.mock.callCount() >= 3));
+  await held.release();
+  await waiting;
+  const [first, ...later] = expiries();
+  assert.ok(first > 0 && later.slice(0, 2).every((each) => Math.abs(each - first) <= 2), String(expiries()));
 });
 
 test("a release in this process wakes a waiting permit, whoever held it", async (t) => {

@@ -1,7 +1,9 @@
 import asyncio
+import math
 import signal
 import threading
 import time
+from types import SimpleNamespace
 
 import pytest
 from conftest import eventually
@@ -150,7 +152,7 @@ def join(line):
 
 
 def deny(line, call):
-    line.poll(call, rlstore.Decision(0, 0, DAY, DAY, "strict", allowed=False))
+    line.poll(call, _wire.Turn(rlstore.Decision(0, 0, DAY, DAY, "strict", allowed=False)))
 
 
 def test_a_reservation_keeps_asking_often_however_far_off_the_refill_is():
@@ -203,3 +205,36 @@ def test_a_wait_for_a_permit_backs_off_but_misses_no_release(endpoints, policy, 
 
     assert asyncio.run(main()) < latest
     assert len(polls) <= 12
+
+
+def expiry(now, every):
+    return now - now % every + 60
+
+
+@pytest.mark.parametrize(
+    ("expiries", "is_closed", "least", "most"),
+    [
+        pytest.param(lambda now: (expiry(now, 0.1), expiry(now, 0.1)), False, 450, 601, id="handed over"),
+        pytest.param(lambda now: (60, expiry(now, 0.1)), False, 450, 601, id="beside an older one"),
+        pytest.param(lambda now: (expiry(now, 0.1), DAY), False, 450, 601, id="beside a longer one"),
+        pytest.param(lambda now: (DAY, DAY), False, 30, 40, id="held"),
+        pytest.param(lambda now: (expiry(now, 10), expiry(now, 10)), False, 30, 55, id="renewed"),
+        pytest.param(lambda now: (now + 60, now + 60), True, 30, 40, id="closed"),
+        pytest.param(lambda now: (now, now), False, 30, 40, id="free, but denied by another limit"),
+    ],
+)
+def test_a_wait_backs_off_only_while_no_permit_changes_hands(monkeypatch, expiries, is_closed, least, most):
+    now, polls = 0.0, 0
+    monkeypatch.setattr("rlstore._waiting.line.time", SimpleNamespace(monotonic=lambda: now))
+    call = Waiter(rlstore.Take("p", "k"), None, DAY, threading.Event(), backs_off=True)
+    (line := Line()).join(call)
+    while now < 30:
+        for nap in line.await_ask(call, lambda: None):
+            now += nap.seconds + 1e-9
+        first, last = (math.ceil((each - now) * 1000) for each in expiries(now))
+        gate = {"name": "default", "algorithm": "concurrency", "closed": is_closed, "limit": 1, "remaining": 0}
+        gate |= {"window_us": 0, "retry_after_ms": first, "reset_after_ms": last}
+        denial = gate | {"allowed": False, "shadowed": False, "duplicate": False, "source": "store", "gates": [gate]}
+        line.poll(call, _wire.grant(denial | {"retry_after_ms": 60_000, "commit": {"shard": 1, "time_ns": now * 1e9}}))
+        polls += 1
+    assert least <= polls <= most

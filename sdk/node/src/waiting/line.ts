@@ -2,9 +2,9 @@
 // rules and the constants.
 import type { DeniedError } from "../errors.js";
 import { after, performance } from "../timers.js";
-import { type Decision, type State, wireOf } from "../types/decision.js";
+import { type Decision, type State, type WireDecision, wireOf } from "../types/decision.js";
 import { Forecast, Tokens } from "./forecast.js";
-import { type Price, restMsOf } from "./gates.js";
+import { permitExpiriesOf, type Price, restMsOf } from "./gates.js";
 import { Pace } from "./pace.js";
 
 const LOOKAHEAD_MS = 1000; // how long before its last turn a line asks for another
@@ -97,7 +97,8 @@ export class Line {
   #isInOutage = false;
   #beforeOutage = 0; // the number of the last call that had joined when the first request of the outage was sent
   #pollAt = 0;
-  #stuckSince?: number; // when a permit was first denied since the last grant
+  #stuckSince?: number; // the first denial since a permit last changed hands
+  #permitExpiries = 0; // of that denial
   #backoffUntil = 0; // a call for a permit polls earlier only just before its time is up
   #checkedAt = 0; // for a pause
 
@@ -141,7 +142,7 @@ export class Line {
   }
 
   /** Returns a denied call to the queue. */
-  poll(me: Waiter, retryAfterMs: number): void {
+  poll(me: Waiter, retryAfterMs: number, denial?: WireDecision): void {
     const jitter = 1 + Math.random() / 8; // or the fastest process would always win
     const nextPoll = (atMostMs: number) => me.sent + Math.max(Math.min(retryAfterMs, atMostMs), 1) * jitter;
     this.#isInOutage = false;
@@ -150,7 +151,11 @@ export class Line {
     this.#putBack(me, nextPoll(POLL_MS));
     // With `also`, this client may release the permit under another name, which doesn't wake the line.
     if (!me.wish.isPermit || this.buckets.length > 1) return;
-    this.#stuckSince ??= me.sent;
+    const expiries = permitExpiriesOf(denial);
+    if (this.#stuckSince === undefined || Math.abs(expiries - this.#permitExpiries) > ROUNDING_MS) {
+      this.#stuckSince = me.sent;
+      this.#permitExpiries = expiries;
+    }
     this.#backoffUntil = nextPoll(Math.min(me.sent - this.#stuckSince, RAREST_POLL_MS));
   }
 

@@ -137,7 +137,7 @@ export class Waiting {
           if (leftMs > 0 && error instanceof DeniedError) {
             if (!isPermit && await isHopeless(error.decision, leftMs)) throw error;
             line.denial = error;
-            line.poll(me, error.decision.retryAfterMs);
+            line.poll(me, error.decision.retryAfterMs, wireOf(error.decision));
           } else if (leftMs === 0 || !isPassingOutage(error) || !line.sitOutOutage(me)) throw error;
         }
       }

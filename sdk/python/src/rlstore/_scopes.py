@@ -150,7 +150,7 @@ class _Scope(Generic[H]):
                     return
                 if self._route == RESERVATIONS and (yield from self._is_hopeless(call.value, left_ms / 1000)):
                     return
-                line.poll(me, self.decision)
+                line.poll(me, call.value)
             if (denial := line.denial) is None or self._route == RESERVATIONS:  # a smaller one may still pass
                 yield (call := self._request())
                 self.decision = line.last_answer(me, call)

@@ -86,7 +86,8 @@ class Line:
         self._has_waited = False  # the cluster has made a call wait
         self._has_news = False  # something has come back since the last ask
         self._poll_at = 0.0
-        self._stuck_since = math.inf  # when a call that backs off was first denied since the last grant
+        self._stuck_since = math.inf  # the first denial of a call that backs off since a permit last changed hands
+        self._permit_expiries = 0.0  # of that denial
         self._backoff_until = 0.0  # such a call polls earlier only just before its time is up
         self._checked_at = 0.0  # for a pause
 
@@ -128,13 +129,17 @@ class Line:
                     return self._begin_ask(me, now)
             yield from me.nap(at)
 
-    def poll(self, me: Waiter, denial: Decision) -> None:
+    def poll(self, me: Waiter, turn: Turn) -> None:
         """Return a denied call to its place."""
+        denial = turn.decision
         with self._lock:
             self._is_in_outage = False
             self.denial, self._has_waited, self._forecast.gates = denial, True, None
             if me.backs_off:
-                self._stuck_since = min(self._stuck_since, me.sent)
+                expiries = _permit_expiries(turn)
+                if self._stuck_since > me.sent or abs(expiries - self._permit_expiries) > ROUNDING:
+                    self._stuck_since = me.sent
+                    self._permit_expiries = expiries
                 self._backoff_until = _next_poll(me, denial, min(me.sent - self._stuck_since, RAREST_POLL))
             self._put_back(me, _next_poll(me, denial, POLL))
 
@@ -391,6 +396,14 @@ class Line:
             next(iter(self._queue)).alarm.set()
         if self._holders:
             self._holders[0].alarm.set()
+
+
+def _permit_expiries(denial: Turn) -> float:
+    """Return the sum of the first and the last expiry of the permits that deny a call. A handover changes it."""
+    for gate in denial.gates:
+        if gate.algorithm == "concurrency" and gate.retry_after and not gate.is_closed:
+            return 2 * denial.time + gate.retry_after + gate.reset_after
+    return 0.0
 
 
 def _next_poll(me: Waiter, denial: Decision, at_most: float) -> float:

@@ -68,7 +68,7 @@ class WaitingTake:
                     if self._holder:
                         return
                 elif self._polls and _may_pass_in(call, left_ms):
-                    line.poll(me, turn.decision)
+                    line.poll(me, turn)
                 else:
                     return
             yield (call := self._ask(1))  # only the cluster can describe the denial
