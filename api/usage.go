@@ -34,7 +34,7 @@ type UsageQuery struct {
 	Policy    string
 	LimitName string // "" means all limits
 	Prefix    string // of the keys
-	Key       string // only this key
+	Key       string // only this key; "" means all keys
 	Tag       string // only keys with this tag; see [Tag]
 	Search    string // only keys that contain this text, in any case
 	Above     string // only rows that have used more than this share of their limit, such as "80%"

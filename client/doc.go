@@ -32,7 +32,7 @@
 //   - Find out why a key is denied: [Client.Explain], [Client.Denials], [Client.Top].
 //   - Block or unblock a key: [Client.Ban] and [Client.LiftBan], [Client.Pause] and [Client.Unblock], [Client.Reset].
 //   - Edit limits: [Client.PutPolicy], [Client.PutOverride], [Client.SetPlan].
-//   - Bill customers: [Client.Usage], [Client.AddCredits].
+//   - Bill customers: [Client.Usage], [Client.KeyUsage], [Client.AddCredits].
 //   - Manage access tokens: [Client.CreateToken], [Client.RevokeToken].
 //   - Back up and restore: [Client.SaveSnapshot], [Client.Restore].
 //   - Operate a cluster: [Client.Cluster], [Client.Events], [Client.Drain], [Client.Split].

@@ -34,6 +34,15 @@ func (c *Client) Usage(ctx context.Context, q api.UsageQuery) (list api.UsageLis
 	return downloadJSON[api.UsageList](ctx, c, "/v1/usage", usageParameters(q))
 }
 
+// KeyUsage is like [Client.Usage], but fails with [ErrInvalidRequest] if q.Key is empty, where Usage would list all
+// keys. Use it to show customers their own usage.
+func (c *Client) KeyUsage(ctx context.Context, q api.UsageQuery) (api.UsageList, error) {
+	if err := toClientError(api.CheckKey(q.Key)); err != nil {
+		return api.UsageList{}, err
+	}
+	return c.Usage(ctx, q)
+}
+
 // downloadJSON is like [Client.downloadList], and decodes the answer.
 func downloadJSON[T any](ctx context.Context, c *Client, path string, query url.Values) (list T, err error) {
 	var body bytes.Buffer

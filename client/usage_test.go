@@ -11,6 +11,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -57,6 +58,21 @@ func TestUsageRetriesUntilTheClientsTimeout(t *testing.T) {
 		_, err = c.Usage(t.Context(), api.UsageQuery{Policy: "api"})
 		wantError(t, "outage", err, client.ErrUnavailable)
 	})
+}
+
+func TestKeyUsageNeverListsOtherKeys(t *testing.T) {
+	c := rltest.New(t, apiPolicy).Client()
+	for _, key := range []string{"acme", "hooli"} {
+		_, err := c.Take(t.Context(), "api", key, 1)
+		testutil.Must(t, err)
+	}
+	list, err := c.KeyUsage(t.Context(), api.UsageQuery{Policy: "api", Key: "acme"})
+	testutil.Must(t, err)
+	testutil.Equal(t, "rows", list.Total, 1)
+	testutil.Equal(t, "key", list.Usage[0].Key, "acme")
+
+	_, err = c.KeyUsage(t.Context(), api.UsageQuery{Policy: "api"})
+	wantError(t, "an empty key", err, client.ErrInvalidRequest)
 }
 
 func TestUsageCSVNeverContinuesADownloadThatBrokeOff(t *testing.T) {

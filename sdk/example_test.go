@@ -84,6 +84,7 @@ func TestTheExampleSellsAnAPIWhileANodeIsKilled(t *testing.T) {
 	s.ask("eve", 50, false, 200, `"tokens":100`)
 	s.want("billing", "GET /billing/acme/bill?window=current", "", 200,
 		`{"used":51200,"included":50100,"fromCredits":1000,"owed":0,"overage":100,"extraCents":200}`)
+	s.want("billing", "GET /billing/acme/bill", "", 200, `"overage":0,"extraCents":0,"endedBy":"20`)
 	s.want("billing", "GET /billing/acme/bill?after=2020-01-01T00:00:00.000Z", "", 200, `"overage":0,"extraCents":0,"endedBy":"20`)
 
 	// A ban outlasts a change of plan, and a downgrade comes by itself.

@@ -94,7 +94,8 @@ app.post("/billing/:org/payments", async ({ params, body }, response) => {
 // billing day moves. `by` sets this bill's `endedBy`. The default is an hour ago. It must be further back than your
 // longest request lasts, because the export fails while a reservation of its rows is open.
 app.get("/billing/:org/bill", async ({ params, query }, response) => {
-  const finished = { endedAfter: query.after, endedBy: query.by ?? new Date(Date.now() - 3_600_000) };
+  const finished = { endedBy: query.by ?? new Date(Date.now() - 3_600_000) };
+  if (query.after !== undefined) finished.endedAfter = query.after; // the first bill has none
   const rows = query.window ? { window: query.window } : finished;
   const { usage, endedBy, incomplete } = await client.usage("org", { key: keyOf(params.org), limitName: "month", ...rows });
   const own = usage.filter((row) => !row.overflow);

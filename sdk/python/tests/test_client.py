@@ -66,6 +66,21 @@ def test_usage(client, endpoints, policy):
     assert asyncio.run(one_key()).usage == [row]
 
 
+@pytest.mark.parametrize("value", [None, ""])
+@pytest.mark.parametrize(
+    "name", ["limit_name", "prefix", "key", "search", "above", "window", "ended_after", "ended_by"]
+)
+def test_a_usage_filter_without_a_value_does_not_list_everything(client, endpoints, name, value):
+    async def list_usage():
+        async with rlstore.AsyncClient(endpoints) as other:
+            await other.usage("demo", **{name: value})
+
+    with pytest.raises(rlstore.NotAppliedError, match="invalid-request"):
+        client.usage("demo", **{name: value})
+    with pytest.raises(rlstore.NotAppliedError, match="invalid-request"):
+        asyncio.run(list_usage())
+
+
 def test_keys_have_the_same_slots_as_in_a_node(endpoints):
     keys = [("user:é" * 20)[:n] for n in range(1, 70)] + ["a{b}c{d}", "{}{x}", "a{b", "a}b{c}", "{{x}}"]
     with httpx.Client(base_url=endpoints[0], trust_env=False) as http:

@@ -1,6 +1,6 @@
-import { encodeMoment, type Moment } from "./request.js";
+import { check, encodeMoment, type Moment } from "./request.js";
 
-/** Filters for `Client.usage`. */
+/** Filters for `Client.usage`. A filter that is `undefined` or `null` is an error, so omit those you don't need. */
 export interface UsageOptions {
   limitName?: string;
   /** Only keys with this prefix. */
@@ -83,7 +83,14 @@ export interface WireUsageList {
 
 export const USAGE_ATTEMPT_MS = 60_000; // millions of keys take several seconds
 
+const FILTERS = ["limitName", "prefix", "key", "search", "above", "window", "endedAfter", "endedBy"] as const;
+
 export function usagePath(policy: string, options: UsageOptions): string {
+  // Otherwise, a session without a customer would get the rows of all.
+  for (const name of FILTERS.filter((each) => each in options)) {
+    const isMissing = options[name] === undefined || options[name] === null;
+    check(!isMissing, `the filter ${name} has no value; to list usage without it, omit it`);
+  }
   const { limitName, prefix, key, search, above, limit } = options;
   const moment = (name: "window" | "endedAfter" | "endedBy") =>
     options[name] === undefined ? undefined : encodeMoment(name, options[name]);
