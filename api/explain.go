@@ -22,24 +22,27 @@ type Explanation struct {
 	BlockedForMS int64 `json:"blocked_for_ms,omitempty"` // until the key's block ends; see [Policy.BlockFor]
 	PausedForMS  int64 `json:"paused_for_ms,omitempty"`  // until the key's pause ends, unless it is also blocked
 
-	Override *Override `json:"override"` // the override that applies to the key, or null
+	Override *Override `json:"override"` // the layers of the narrowest matching target, or null
 
 	Ban *Override `json:"ban,omitempty"` // the ban that covers the key; takes precedence over Override
 
 	// Bans lists all bans that cover the key, narrowest first. The first entry is Ban.
 	Bans []Override `json:"bans,omitempty"`
 
-	// LimitsFrom is the override that still supplies the key's limits while a temporary allow or deny covers it, if
-	// any.
+	// LimitsFrom is the plan or trial that still supplies the key's limits while an allow or deny covers it, if any.
 	LimitsFrom *Override `json:"limits_from,omitempty"`
 
-	// Wider lists the pattern and network overrides that also match the key but lose to Override, in order of
-	// precedence.
+	// Wider lists the pattern and network overrides that also match the key, narrowest first.
 	Wider []Override `json:"wider,omitempty"`
 	// BillingDay is the day on which the key's monthly windows start, or 0 if its overrides don't set one.
 	BillingDay int64 `json:"billing_day,omitempty"`
 
-	Plan string `json:"plan,omitempty"` // the plan that Override assigns
+	Plan string `json:"plan,omitempty"` // the plan or trial in effect, unless an allow or deny covers it
+
+	// Layers lists the layers of Override and Wider, from the top down, and Terms has the limits that result from them.
+	// Both need include=kinds, which the Go client sends.
+	Layers []Layer `json:"layers,omitempty"`
+	Terms  []Limit `json:"terms,omitempty"`
 
 	// Headroom maps limit names to the number of tokens reserved for priority requests.
 	Headroom map[string]int64 `json:"headroom,omitempty"`
@@ -61,4 +64,16 @@ type Explanation struct {
 	Slot   uint16  `json:"slot"`
 	Shard  uint32  `json:"shard"`
 	Leader *string `json:"leader"` // node ID, or null if there is no leader
+}
+
+// Layer is one layer of a key's overrides, with its contribution to the key's limits.
+type Layer struct {
+	Override Override `json:"override"` // with Kind, and without Then
+
+	// Hidden says that the layer has no effect on this key now, like a plan beneath a trial. Layers beneath an allow,
+	// deny or ban aren't hidden, because the key keeps their limits.
+	Hidden bool `json:"hidden,omitempty"`
+	// Limits has each limit that the layer changes, as it is after that change. It is empty if the layer yields to a
+	// higher plan or trial.
+	Limits []Limit `json:"limits,omitempty"`
 }

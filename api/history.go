@@ -28,12 +28,13 @@ type PolicyRevision struct {
 	Override   string  `json:"override,omitempty"`    // key or pattern of the changed override
 	Network    string  `json:"network,omitempty"`     // network of the changed override, instead of Override
 	Plan       string  `json:"plan,omitempty"`        // the plan that the override assigns
-	Action     string  `json:"action,omitempty"`      // the new override's action, if it is allow or deny
+	Action     string  `json:"action,omitempty"`      // the allow or deny that was set or removed
 	Set        int     `json:"set,omitempty"`         // number of overrides that a bulk edit created or replaced
 	Removed    int     `json:"removed,omitempty"`     // number of overrides that a bulk edit removed
 	Expired    int     `json:"expired,omitempty"`     // number of overrides that expired
 
-	Limits []Limit `json:"limits,omitempty"` // the new override's custom limits; only with include=limits
+	Limits []Limit `json:"limits,omitempty"` // the changes that the write has made; only with include=limits
+	Kind   string  `json:"kind,omitempty"`   // of the layer that was set or removed; only with include=kinds
 }
 
 // RevisionList is the response to GET /v1/policies/{name}/revisions, newest first.

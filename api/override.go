@@ -1,6 +1,9 @@
 package api
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // MaxReason is the maximum length of a reason or an author's name, in bytes.
 const MaxReason = 256
@@ -8,29 +11,29 @@ const MaxReason = 256
 // MaxOverrideEdit is the maximum number of changes in an [OverrideEdit].
 const MaxOverrideEdit = 10_000
 
-// Override replaces a policy's limits for some keys, or allows or denies all of their takes. It has either a Key or a
-// Network.
+// Override gives some keys a plan, changes some of their limits, or allows or denies all of their takes. It has either
+// a Key or a Network, which is its target.
 //
 // If Key ends with '*', it is a pattern: it matches all keys that begin with the part before the
 // '*'. Otherwise it matches only that key. Network matches the keys that are addresses or networks inside it.
 //
-// At most one override applies to a key: the one for exactly this key, or else the smallest network, or else the
-// pattern with the longest prefix. A ban takes precedence over all of these; see [ActionBan].
+// A target has a plan, which a trial can cover. On top lie changes to named limits: a permanent contract and temporary
+// boosts. An allow, deny or ban covers all of this and erases nothing. A key starts from its narrowest target with a plan
+// or a trial, and gets the changes of that target and of each narrower one. The key itself is the narrowest target,
+// followed by the smallest network and the pattern with the longest prefix.
 type Override struct {
 	Key     string   `json:"key"`               // empty if Network is set
 	Network string   `json:"network,omitempty"` // such as 10.0.0.0/8
-	Limits  []Limit  `json:"limits,omitempty"`  // replace all limits of the policy
+	Limits  []Limit  `json:"limits,omitempty"`  // the limits to change, with only the fields that change
 	Action  string   `json:"action,omitempty"`  // instead of Limits: allow, deny or ban
 	Reason  string   `json:"reason,omitempty"`
 	TTL     Duration `json:"ttl,omitempty"` // in requests: when to remove the override; 0 means never
 	// Until is an absolute alternative to TTL: a date and time, or [UntilRenewal]. Responses use RFC 3339.
 	Until string `json:"until,omitempty"`
 
-	// Merge makes a PUT with Limits a partial update: only the fields that are set in the named limits change, and
-	// everything else is copied from the key's current limits. The node rejects a merge that would end a trial, a
-	// pending downgrade or an action.
+	// Merge is ignored, because every write of Limits changes only the fields that it sets.
 	Merge bool `json:"merge,omitempty"`
-	// LimitFields replaces Limits in a merge that sets a field to zero, as in {"name": "month", "overage": false}.
+	// LimitFields is added to Limits in a request. It can set a field to zero, as in {"name": "month", "overage": false}.
 	LimitFields []map[string]any `json:"-"`
 
 	Plan     string `json:"plan,omitempty"`      // instead of Limits: one of [Policy.Plans]
@@ -38,25 +41,46 @@ type Override struct {
 	FromFile bool   `json:"from_file,omitempty"` // 'rlstore policy apply' set it and may remove it
 
 	// Set by the server.
+	Kind        string `json:"kind,omitempty"`          // see [KindPlan]; only with include=kinds, which the Go client sends
 	ExpiresInMS int64  `json:"expires_in_ms,omitempty"` // 0 means never
 	Author      string `json:"author,omitempty"`
 	At          string `json:"at,omitempty"`       // RFC 3339, by the clock of the node that received the request
 	Revision    uint64 `json:"revision,omitempty"` // revision of the policy after the last change of this override
 
-	// Then is the override that takes effect when this temporary override expires or is deleted.
+	// Then is the target's next layer. From the top, the layers are actions, boosts, the trial, the contract, the plan and
+	// the plan that follows it.
 	//
 	// A request with Plan and either TTL or Until can set Then to schedule the next plan in the same write. Then must
 	// have Plan, and may have StartsOn and Reason. The server ignores a Then with a Revision, because it was copied
 	// from a response.
 	Then *Override `json:"then,omitempty"`
 
-	// Replaced is set only in the response to a write. It lists the overrides that the write ended permanently, such as
-	// a trial, a deny or custom limits. A change from one permanent plan to another is not listed.
+	// Replaced is set only in the response to a write. It lists the layers that the write ended permanently, such as
+	// a trial, a deny or a contract. A change from one permanent plan to another is not listed.
 	Replaced []Override `json:"replaced,omitempty"`
+}
 
-	// Dropped is set only in the response to a PUT. It names the limits with keep or credits that no longer apply to
-	// the key, or that no longer allow it overage.
-	Dropped []string `json:"dropped,omitempty"`
+// Values of [Override.Kind] and [OverrideID.Kind].
+const (
+	KindPlan     = "plan"     // in a removal, it stands for every layer except bans
+	KindTrial    = "trial"    // a plan with a ttl or an until, and no plan to follow it
+	KindContract = "contract" // permanent changes to limits, which end with the plan
+	KindBoost    = "boost"    // temporary changes to limits, which can also lower them
+	KindAction   = "action"   // only in responses; a removal names the action instead
+	KindFile     = "file"     // only in removals: the layer that a policy file has set
+)
+
+// Plain returns o as it is sent without include=kinds.
+func (o Override) Plain() Override {
+	o.Kind, o.Limits = "", PlainLimits(o.Limits)
+	if o.Then != nil {
+		o.Then = new(o.Then.Plain())
+	}
+	o.Replaced = slices.Clone(o.Replaced)
+	for i := range o.Replaced {
+		o.Replaced[i] = o.Replaced[i].Plain()
+	}
+	return o
 }
 
 // UntilRenewal in [Override.Until] makes the override expire when the current window of the key's billed limit ends.
@@ -74,12 +98,24 @@ func (o Override) ID() OverrideID {
 	return id
 }
 
-// OverrideID identifies an override within its policy. It has either a Key or a Network.
+// OverrideID identifies a target's overrides or its ban. It has either a Key or a Network.
+//
+// In a removal, Kind or Action names the layer to remove, and the removal succeeds even if there is none. Without them, it
+// removes a temporary allow or deny on top, or else the target's only layer, and fails with [Conflict] if there are several.
 type OverrideID struct {
 	Key     string `json:"key,omitempty"`
 	Network string `json:"network,omitempty"`
-	Action  string `json:"action,omitempty"` // [ActionBan] for a ban; otherwise empty
+	Action  string `json:"action,omitempty"` // [ActionBan] for a ban; in a removal, also allow or deny
+	Kind    string `json:"kind,omitempty"`   // only in a removal; see [KindPlan]
 }
+
+// Target returns id without the layer that a removal names, like [Override.ID].
+func (id OverrideID) Target() OverrideID {
+	return Override{Key: id.Key, Network: id.Network, Action: id.Action}.ID()
+}
+
+// IsNamed reports whether a removal says which layer it removes.
+func (id OverrideID) IsNamed() bool { return id.Kind != "" || id.Action != "" }
 
 // String returns the key or pattern, or a text such as "network 10.0.0.0/8".
 func (id OverrideID) String() string {
@@ -90,7 +126,7 @@ func (id OverrideID) String() string {
 }
 
 // OverrideEdit is the body of PATCH /v1/policies/{name}/overrides. The server makes all of its changes in one
-// revision, or none. An override may appear only once.
+// revision, or none. A target may appear only once, and once more for its ban.
 type OverrideEdit struct {
 	Put    []Override   `json:"put,omitempty"`
 	Delete []OverrideID `json:"delete,omitempty"` // those that don't exist are ignored

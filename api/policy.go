@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -124,21 +125,60 @@ type Limit struct {
 	Credits  bool  `json:"credits,omitempty"`   // a key spends its credits once Rate is used up; Rate may be 0
 
 	// Overage allows takes after a key has used up its allowance and credits, and records them as [Usage.Overage]. It
-	// requires Keep, and Rate may be 0. Plans and overrides don't inherit it. In a plan, set Rate as well.
+	// requires Keep, and Rate may be 0. Plans don't inherit it. In a plan, set Rate as well.
 	Overage bool `json:"overage,omitempty"`
+
+	// Stated is only for the limits of an [Override], which inherit each field that is zero. It lists the fields that
+	// the override sets regardless: "rate" for the rate 0, "overage", or "rate,overage". Responses have it only with
+	// include=kinds, and requests write the zeros instead.
+	Stated string `json:"stated,omitempty"`
+
+	isPlain bool // see [PlainLimits]
 }
 
-// MarshalJSON encodes the limit. It writes a Rate of 0 explicitly where that is meaningful in a plan: if the limit has
-// overage, or has only a name.
+// States reports whether a field is in [Limit.Stated].
+func (l Limit) States(field string) bool { return strings.Contains(l.Stated, field) }
+
+// PlainLimits returns a copy of an override's limits whose JSON has exactly the fields that they set.
+func PlainLimits(limits []Limit) []Limit {
+	limits = slices.Clone(limits)
+	for i := range limits {
+		limits[i].isPlain = true
+	}
+	return limits
+}
+
+// MarshalJSON encodes the limit. It writes the zeros in Stated. Otherwise, it writes a Rate of 0 where that is meaningful
+// in a plan or a complete limit: if the limit has overage, or has only a name.
 func (l Limit) MarshalJSON() ([]byte, error) {
 	type fields Limit
-	if meansZero := l.Overage || l == (Limit{Name: l.Name}); !meansZero || l.Rate != 0 {
-		return json.Marshal(fields(l))
+	meansZero := l.Overage || l == (Limit{Name: l.Name})
+	if isChange := l.Stated != "" || l.isPlain && l.Per == 0; isChange {
+		meansZero = l.States("rate")
 	}
-	return json.Marshal(struct {
-		fields
-		Rate int64 `json:"rate"`
-	}{fields: fields(l)})
+	writesRate, writesOverage := meansZero && l.Rate == 0, l.States("overage")
+	if l.isPlain {
+		l.Stated = ""
+	}
+	switch {
+	case writesOverage && (writesRate || l.Rate != 0):
+		return json.Marshal(struct {
+			fields
+			Rate    int64 `json:"rate"`
+			Overage bool  `json:"overage"`
+		}{fields(l), l.Rate, l.Overage})
+	case writesOverage:
+		return json.Marshal(struct {
+			fields
+			Overage bool `json:"overage"`
+		}{fields(l), l.Overage})
+	case writesRate:
+		return json.Marshal(struct {
+			fields
+			Rate int64 `json:"rate"`
+		}{fields: fields(l)})
+	}
+	return json.Marshal(fields(l))
 }
 
 // Values of [Limit.Algorithm].

@@ -21,8 +21,9 @@ type jsonRequest struct {
 	policyPath string        // path of the policy that the request is about, or ""
 	err        error         // an invalid argument; fail with this error instead of sending
 
-	removes []api.OverrideID // the overrides that the request deletes
-	terms   terms            // from options; only [Client.PutOverride] uses them
+	removesUnnamed bool           // a second attempt might remove the layer beneath
+	layer          api.OverrideID // from [Kind] and [Action]; only removals use it
+	terms          terms          // from options; only [Client.PutOverride] uses them
 
 	onceMaybeApplied any // if set, the body of the attempts after one that may have been applied
 
@@ -64,6 +65,9 @@ func (c *Client) sendWithRetries(ctx context.Context, req *jsonRequest) (err err
 	}
 	if req.terms != (terms{}) {
 		return invalidRequest("the options ExpiresIn, Until and Then only work with SetPlan, Ban and PutOverride")
+	}
+	if req.layer.IsNamed() {
+		return invalidRequest("the options Kind and Action only work with DeleteOverride and its variants")
 	}
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()

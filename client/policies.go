@@ -65,7 +65,7 @@ func (c *Client) PurgePolicy(ctx context.Context, name string, opts ...PolicyOpt
 // Revisions returns the latest changes to a policy and its overrides, newest first.
 func (c *Client) Revisions(ctx context.Context, name string) (api.RevisionList, error) {
 	req := policyRequest(http.MethodGet, name, "/revisions")
-	req.Query.Set("include", "limits")
+	req.Query.Set("include", includeKinds)
 	return sendAndDecode[api.RevisionList](ctx, c, req)
 }
 
@@ -103,7 +103,7 @@ func (c *Client) retryOnConflict(ctx context.Context, req *jsonRequest) error {
 		switch {
 		case err == nil && purges && mayBeDeleted: // this may be a new policy with the same name
 			return conflict
-		case err == nil && req.maybeApplied && c.mayHaveAny(ctx, current.Name, req.removes):
+		case err == nil && req.maybeApplied && req.removesUnnamed:
 			return conflict // if it has ended a temporary override, a second deletion would take what was beneath
 		case err == nil:
 			if len(current.Plans) > 0 && !editsOverrides { // customers may change plans all the time

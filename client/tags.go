@@ -7,7 +7,7 @@ import (
 )
 
 // SetTagPlan is like [Client.SetPlan], for all of a customer's keys, including future ones. The tag "acme" covers
-// "{acme}" and every key that starts with it. A key's own override, or one for a longer prefix, takes precedence.
+// "{acme}" and every key that starts with it. A key's own plan, or that of a longer prefix, takes precedence.
 // A tag can't contain braces or "*".
 func (c *Client) SetTagPlan(ctx context.Context, policy, tag, plan string, startsOn int, opts ...PolicyOption) error {
 	pattern, err := tagPattern(tag)
@@ -17,7 +17,7 @@ func (c *Client) SetTagPlan(ctx context.Context, policy, tag, plan string, start
 	return c.setPlan(ctx, policy, pattern, plan, startsOn, opts)
 }
 
-// DeleteTagOverride is like [Client.DeleteOverride], and removes the plan that [Client.SetTagPlan] has assigned.
+// DeleteTagOverride is like [Client.DeleteOverride], for the layers of a tag, such as the plan from [Client.SetTagPlan].
 func (c *Client) DeleteTagOverride(ctx context.Context, policy, tag string, opts ...PolicyOption) error {
 	pattern, err := tagPattern(tag)
 	if err != nil {

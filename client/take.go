@@ -75,6 +75,7 @@ func (c *Client) Peek(ctx context.Context, policy, key string, opts ...TakeOptio
 func (c *Client) Explain(ctx context.Context, policy, key string, cost int64,
 	opts ...TakeOption) (api.Explanation, error) {
 	req := newJSONRequest(http.MethodPost, "/v1/explain")
+	req.Query.Set("include", includeKinds)
 	item := newItem(policy, wire.Op{}, opts)
 	if item.Op != (wire.Op{Priority: item.Priority}) || item.Inline != "" || item.Also != nil {
 		return api.Explanation{}, invalidRequest("Explain accepts no option except Anonymous and Priority")

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 
@@ -30,8 +31,8 @@ func (h *Handler) explainTake(w http.ResponseWriter, r *request) error {
 	if err := readJSON(r, &req); err != nil {
 		return err
 	}
-	cost := valueOr(req.Cost, 1)
-	if err := api.CheckCost(cost); err != nil {
+	cost, wantsKinds := valueOr(req.Cost, 1), r.wantsKinds()
+	if err := cmp.Or(r.query.err, api.CheckCost(cost)); err != nil {
 		return err
 	}
 	key := &keyBody{Policy: req.Policy, Key: req.Key, Anonymous: req.Anonymous}
@@ -79,6 +80,16 @@ func (h *Handler) explainTake(w http.ResponseWriter, r *request) error {
 		out.Enforcement = policy.MoreLenient(out.Enforcement, api.EnforcementShadow)
 	}
 	p.Explain(*req.Key, h.Catalog.CatalogTime(), &out)
+	if _, isAnonymous := api.CutAnonymous(res.set.Policy); wantsKinds {
+		p.ExplainLayers(*req.Key, isAnonymous, h.Catalog.CatalogTime(), &out)
+	} else {
+		makePlain(out.Bans, out.Wider)
+		for _, o := range []*api.Override{out.Override, out.LimitsFrom} {
+			if o != nil {
+				*o = o.Plain()
+			}
+		}
+	}
 	if own != nil {
 		out.Headroom, out.Overage = headroomOf(own), overage
 	}

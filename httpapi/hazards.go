@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
@@ -16,14 +17,20 @@ func (h *Handler) refuseHazards(r *request, e editRequest, find func(hazards.Sto
 	if err := h.awaitCatalog(r); err != nil {
 		return err
 	}
-	p := h.Catalog.CatalogView().Policy(e.policy)
+	view := h.Catalog.CatalogView()
+	p := view.Policy(e.policy)
 	if p == nil {
 		return hazards.Refusal(find(hazards.Empty()), e.force)
 	}
 	now, lookup := h.Catalog.CatalogTime(), policyLookup{h: h, r: r}
 	stored := hazards.Stored{
-		Policy: &p.Doc, Overrides: p.Overrides(now), Exemptions: p.Exemptions(now),
-		Applying: func(id api.OverrideID) *api.Override { return overrides.Applying(explainID(p, id, now), id) },
+		Policy: &p.Doc, Format: view.Format, Overrides: p.Overrides(now), Exemptions: p.Exemptions(now),
+		Covering: func(id api.OverrideID) []*api.Override {
+			if id.Action != api.ActionBan {
+				return p.Stacks(id, now)
+			}
+			return overrides.Of(overrides.Applying(explainID(p, id, now), id))
+		},
 		IsUsed: func(key string) bool {
 			anonymous := policy.AnonymousPart(&p.Doc)
 			return lookup.hasSpent(&p.Doc, key) || anonymous != nil && lookup.hasSpent(anonymous, key)
@@ -41,7 +48,8 @@ func explainID(p *catalogfsm.Policy, id api.OverrideID, now uint64) *api.Explana
 // admitOverrides is [Handler.refuseHazards] for an edit of overrides.
 func (h *Handler) admitOverrides(r *request, e editRequest, put []api.Override, removed []api.OverrideID) error {
 	return h.refuseHazards(r, e, func(stored hazards.Stored) []hazards.Hazard {
-		if stored.Policy == nil || e.force { // the catalog rejects an unknown policy
+		isChange := func(o api.Override) bool { return o.Limits != nil }            // force doesn't make it valid
+		if stored.Policy == nil || e.force && !slices.ContainsFunc(put, isChange) { // the catalog rejects an unknown policy
 			return nil
 		}
 		return hazards.OfOverrides(stored, put, removed)

@@ -89,9 +89,12 @@ func (h *Handler) getRevisions(w http.ResponseWriter, r *request) error {
 		return err
 	}
 	list := api.RevisionList{Policy: p.Doc.Name, Revision: p.Doc.Revision, Revisions: p.Revisions()}
-	if r.query.choice("include", "limits") == "" { // generated clients reject unknown fields
-		for i := range list.Revisions {
-			list.Revisions[i].Limits = nil
+	include := r.query.choice("include", "limits", includeKinds) // generated clients reject unknown fields
+	for i := range list.Revisions {
+		if rev := &list.Revisions[i]; include == "" {
+			rev.Kind, rev.Limits = "", nil
+		} else if include != includeKinds {
+			rev.Kind, rev.Limits = "", api.PlainLimits(rev.Limits)
 		}
 	}
 	if r.query.err != nil {

@@ -50,33 +50,22 @@ func asASCII(text string, maxBytes int) string {
 	return escaped.String()
 }
 
-// overrideEdit is an edit of overrides that has been applied. It is judged by this node's copies of the catalog, because
-// asking the leader could delay the response, or fail it.
-type overrideEdit struct {
-	before   *catalogfsm.Policy // nil if this node didn't know the policy yet
-	revision uint64             // of the policy after it
-	put      []api.Override     // with their ends resolved
-	removed  []api.OverrideID
-}
-
-func (h *Handler) warnAboutOverrides(w http.ResponseWriter, e overrideEdit) {
-	if e.before == nil {
+// warnAboutOverrides warns about writes that have been applied. before is nil if this node didn't know the policy yet, and
+// revision is the policy's after them. They are judged by this node's copies of the catalog, because asking the leader
+// could delay the response, or fail it.
+func (h *Handler) warnAboutOverrides(w http.ResponseWriter, before *catalogfsm.Policy, revision uint64, put []api.Override) {
+	if before == nil {
 		return
 	}
-	after, now := h.Catalog.CatalogView().Policy(e.before.Doc.Name), h.Catalog.CatalogTime()
-	hasAfter := after != nil && after.Doc.Revision >= e.revision
+	after, now := h.Catalog.CatalogView().Policy(before.Doc.Name), h.Catalog.CatalogTime()
+	hasAfter := after != nil && after.Doc.Revision >= revision
 	var changes []warnings.Change
-	for i := range e.put {
-		c := warnings.Change{ID: e.put[i].ID(), New: &e.put[i], Stored: &e.put[i]}
+	for i := range put {
+		c := warnings.Change{ID: put[i].ID(), New: &put[i], Stored: &put[i]}
 		if hasAfter {
-			c.Compare(explainID(e.before, c.ID, now), explainID(after, c.ID, now))
+			c.Compare(explainID(before, c.ID, now), explainID(after, c.ID, now))
 		}
 		changes = append(changes, c)
 	}
-	for _, id := range e.removed {
-		if c, ok := warnings.Removal(id, explainID(e.before, id, now)); ok {
-			changes = append(changes, c)
-		}
-	}
-	setWarnings(w, warnings.OfApplied(&e.before.Doc, changes))
+	setWarnings(w, warnings.OfOverrides(&before.Doc, changes))
 }

@@ -1,13 +1,23 @@
 package catalogfsm
 
-import "github.com/rlstore/rlstore/api"
+import (
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire/formats"
+)
 
 // exceptions holds all that a policy says about particular keys. It is immutable.
 type exceptions struct {
 	overrides, bans *overrideTable // never nil
+
+	// oldNames has the names of the limits that the policy had when it reached format 11, unless it has removed them
+	// since. It is nil for other policies. Older lists of limits have left those out on purpose; see [Policy.baseLimits].
+	oldNames []string
 }
 
-var noExceptions = exceptions{noOverrides, noOverrides}
+var noExceptions = exceptions{overrides: noOverrides, bans: noOverrides}
 
 func (e exceptions) count() int { return e.overrides.count() + e.bans.count() }
 
@@ -59,4 +69,25 @@ func (e exceptions) shortened(revision uint64, list []*override, rest func(*over
 // expired returns the stacks and the bans of which something has expired by a cluster time.
 func (e exceptions) expired(now uint64) []*override {
 	return append(e.overrides.expired(now), e.bans.expired(now)...)
+}
+
+// upgraded returns the exceptions of a policy that moves from one format to another.
+func (e exceptions) upgraded(doc *api.Policy, from, to uint8) exceptions {
+	if formats.Terms.In(from) || !formats.Terms.In(to) || e.overrides.count() == 0 {
+		return e
+	}
+	e.oldNames = nil
+	for part := doc; part != nil; part = policy.AnonymousPart(part) {
+		for _, l := range part.Limits {
+			e.oldNames = append(e.oldNames, l.Name)
+		}
+	}
+	return e
+}
+
+// afterEdit returns e for a new document of its policy.
+func (e exceptions) afterEdit(doc *api.Policy) exceptions {
+	isRemoved := func(name string) bool { return policy.LimitNamed(doc, name) == nil }
+	e.oldNames = slices.DeleteFunc(slices.Clone(e.oldNames), isRemoved)
+	return e
 }

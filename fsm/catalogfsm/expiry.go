@@ -33,8 +33,8 @@ func expiresIn(expires, now uint64) int64 {
 // hasExpired reports whether a result of [expiresAt] has been reached.
 func hasExpired(expires, now uint64) bool { return expires != 0 && expires <= now }
 
-// earlier returns the earlier of two results of [expiresAt].
-func earlier(a, b uint64) uint64 {
+// earlier returns the earlier of two times, where 0 means never.
+func earlier[T int64 | uint64](a, b T) T {
 	if a == 0 || b != 0 && b < a {
 		return b
 	}
@@ -79,10 +79,9 @@ func (cmd *Expire) apply(v *View, now uint64) *Result {
 	}
 	v.tokens = maps.Clone(v.tokens)
 	maps.DeleteFunc(v.tokens, func(_ [32]byte, t *Token) bool { return t.Expired(now) })
-	unexpired := func(o *override) *override {
-		return o.only(func(layer *override) bool { return !layer.hasEnded(cmd.Clock, now) })
-	}
+	hasEnded := func(layer *override) bool { return layer.hasEnded(cmd.Clock, now) }
 	for _, old := range v.expiring.from("") {
+		unexpired := func(o *override) *override { return o.after(&old.Doc, hasEnded) }
 		expired := old.expired(now)
 		if len(expired) == 0 {
 			break
@@ -91,7 +90,8 @@ func (cmd *Expire) apply(v *View, now uint64) *Result {
 			continue // their time of day has yet to come
 		}
 		isChanged = true
-		v.storePolicy(old.Doc, old.shortened(v.Revision, expired, unexpired), old.history.with(&api.PolicyRevision{
+		rest := func(o *override) *override { return unexpired(o.withKinds(v.Format)) }
+		v.storePolicy(old.Doc, old.shortened(v.Revision, expired, rest), old.history.with(&api.PolicyRevision{
 			Revision: v.Revision, Change: api.OverridesExpired, TimeNS: now, Expired: len(expired),
 		}))
 		v.noteOverrideEdits(old.Doc.Name, expired)
@@ -99,12 +99,11 @@ func (cmd *Expire) apply(v *View, now uint64) *Result {
 	return &Result{Unchanged: !isChanged && len(v.tokens) == tokens}
 }
 
-// OverrideEndsBy reports whether a key's override expires up to a cluster time. The name is as for [View.LimitSet].
+// OverrideEndsBy reports whether one of a key's layers expires up to a cluster time. The name is as for [View.LimitSet].
 func (v *View) OverrideEndsBy(name, key string, at uint64) bool {
 	p := v.policyOrPart(name)
 	if p == nil {
 		return false
 	}
-	o := p.overrides.match(key)
-	return o != nil && o.expires != 0 && o.expires <= at
+	return hasExpired(p.read(key, 0).expires, at)
 }

@@ -19,7 +19,7 @@ type override struct {
 	ttl      api.Duration // as written
 	expires  uint64       // cluster time, nanoseconds; 0 is never
 	revision uint64       // of the policy, after the last change of this override
-	then     *override    // what it covers, or nil; see layers.go
+	then     *override    // the next layer of its target, or nil; see stack.go
 
 	until int64 // the time of day at which it ends, or 0; see until.go
 	// isSubscription says that a temporary plan is no trial, because it was written with until or then. So its billing day can begin a
@@ -113,6 +113,7 @@ func (o *override) document() api.Override {
 // toAPI returns o as the API shows it at cluster time now.
 func (o *override) toAPI(now uint64) api.Override {
 	doc := o.document()
+	doc.Kind = o.layerKind()
 	doc.TTL, doc.ExpiresInMS = 0, expiresIn(o.expires, now)
 	if doc.Plan == "" { // a program that writes it back would be rejected
 		doc.StartsOn = 0
@@ -132,28 +133,53 @@ func (o *override) isUnchangedBy(next *override) bool {
 // terms is an override's action, plan or limits. Equal terms are the same value, and share their memory.
 type terms struct{ first unique.Handle[term] }
 
-// term is an element of a list, because package unique can't compare slices. The last one has only the action and the assignment.
+// term is an element of a list, because package unique can't compare slices. The last one has no limit, and only it has
+// the action and the assignment.
 type term struct {
 	limit  api.Limit
+	cuts   cuts   // of the limit, in a boost
+	kind   string // as in [api.Override]; "" for actions, permanent plans, and all that was written before format 11
 	action string
 	assignment
 	rest terms // the zero value in the last one
 }
 
-func newTerms(doc *api.Override) terms {
-	t := terms{unique.Make(term{action: doc.Action, assignment: assignment{doc.Plan, doc.StartsOn, doc.FromFile}})}
-	for _, l := range slices.Backward(doc.Limits) {
-		t = terms{unique.Make(term{limit: l, rest: t})}
+// cuts has the numbers of a limit that a boost has lowered, in a policy's own limits and in its anonymous ones.
+type cuts [2]policy.Numbers
+
+func newTerms(doc *api.Override) terms { return storedTermsOf(doc).intern() }
+
+func storedTermsOf(doc *api.Override) storedTerms {
+	return storedTerms{Limits: doc.Limits, Action: doc.Action, assignment: assignment{doc.Plan, doc.StartsOn, doc.FromFile}}
+}
+
+func (s storedTerms) intern() terms {
+	t := terms{unique.Make(term{kind: s.Kind, action: s.Action, assignment: s.assignment})}
+	for i, l := range slices.Backward(s.Limits) {
+		next := term{limit: l, kind: s.Kind, rest: t}
+		if i < len(s.Cuts) {
+			next.cuts = s.Cuts[i]
+		}
+		t = terms{unique.Make(next)}
 	}
 	return t
 }
 
-// document returns an override that has only these terms.
-func (t terms) document() (doc api.Override) {
+// expand is the inverse of [storedTerms.intern].
+func (t terms) expand() (s storedTerms) {
 	next := t.first.Value()
 	for ; next.rest != (terms{}); next = next.rest.first.Value() {
-		doc.Limits = append(doc.Limits, next.limit)
+		s.Limits = append(s.Limits, next.limit)
+		if next.kind == api.KindBoost {
+			s.Cuts = append(s.Cuts, next.cuts)
+		}
 	}
-	doc.Action, doc.Plan, doc.StartsOn, doc.FromFile = next.action, next.Plan, next.StartsOn, next.FromFile
-	return doc
+	s.Kind, s.Action, s.assignment = next.kind, next.action, next.assignment
+	return s
+}
+
+// document returns an override that has only these terms.
+func (t terms) document() api.Override {
+	s := t.expand()
+	return api.Override{Limits: s.Limits, Action: s.Action, Plan: s.Plan, StartsOn: s.StartsOn, FromFile: s.FromFile}
 }

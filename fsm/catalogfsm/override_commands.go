@@ -10,7 +10,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
-// PutOverride adds an override to a policy, or replaces the one with the same key or network.
+// PutOverride writes a layer of a key, a pattern or a network.
 type PutOverride struct {
 	Policy   string       `json:"name"`
 	Override api.Override `json:"override"` // normalized, without the fields that the server sets
@@ -43,13 +43,14 @@ type DeleteOverride struct {
 	Policy  string `json:"name"`
 	Key     string `json:"key"`
 	Network string `json:"network,omitempty"` // instead of Key; needs format 3
-	Action  string `json:"action,omitempty"`  // as in [api.OverrideID]; needs format 5
+	Action  string `json:"action,omitempty"`  // as in [api.OverrideID]; needs format 5, or 11 for allow and deny
+	Kind    string `json:"kind,omitempty"`    // likewise; needs format 11
 	Condition
 	Note
 }
 
 func (cmd *DeleteOverride) id() api.OverrideID {
-	return api.OverrideID{Key: cmd.Key, Network: cmd.Network, Action: cmd.Action}
+	return api.OverrideID{Key: cmd.Key, Network: cmd.Network, Action: cmd.Action, Kind: cmd.Kind}
 }
 
 func (cmd *DeleteOverride) apply(v *View, now uint64) *Result {
@@ -60,7 +61,7 @@ func (cmd *DeleteOverride) apply(v *View, now uint64) *Result {
 	switch {
 	case res.Err != nil:
 		return res
-	case !res.Unchanged, id.Action == api.ActionBan:
+	case !res.Unchanged, id.IsNamed():
 		return &Result{PolicyRevision: res.Edit.Revision, Unchanged: res.Unchanged}
 	case v.Policy(cmd.Policy).bans.get(id) != nil:
 		return rejected(api.NotFound, "policy %q has a ban of %.140q, but no override beneath it; "+
@@ -105,7 +106,10 @@ func (cmd *EditOverrides) check() error {
 }
 
 func (cmd *EditOverrides) ids() []api.OverrideID {
-	ids := slices.Clone(cmd.Delete)
+	var ids []api.OverrideID
+	for _, id := range cmd.Delete {
+		ids = append(ids, id.Target())
+	}
 	for i := range cmd.Put {
 		ids = append(ids, cmd.Put[i].ID())
 	}
@@ -119,40 +123,24 @@ func (cmd *EditOverrides) apply(v *View, now uint64) *Result {
 		return &Result{Err: problem}
 	}
 	counts := &api.OverrideEditResult{Revision: old.Doc.Revision}
-	var set, removed []*override
+	var edit overrideEdit
 	for _, id := range cmd.Delete {
-		if o := old.get(id); o != nil {
-			removed = append(removed, o)
-		}
+		problem = cmp.Or(problem, edit.remove(old, id, cmd.liftsAllBans, v.Revision))
 	}
 	for _, doc := range cmd.Put {
-		if problem := policy.CheckOverrideFits(&old.Doc, &doc); problem != nil {
-			return &Result{Err: problem}
-		}
 		doc.Author, doc.At, doc.Revision = cmd.Author, cmd.At, v.Revision
-		existing, o := old.get(doc.ID()), old.tableOf(doc.ID()).write(&old.Doc, doc, v.expiryOf(&doc, now), v.Format)
-		if existing != nil && o.isBan() {
-			o = o.banOver(existing)
-		}
-		switch {
-		case existing == nil:
-			counts.Created++
-		case o == nil, existing.isUnchangedBy(o):
-			continue
-		default:
-			counts.Updated++
-		}
-		if formats.Layers.In(v.Format) {
-			noteReplaced(counts, existing.replacedBy(o, now))
-		}
-		set = append(set, o)
+		problem = cmp.Or(problem, edit.put(old, doc, v.expiryOf(&doc, now), now, counts))
 	}
+	if problem != nil {
+		return &Result{Err: problem}
+	}
+	set, removed := edit.set, edit.removed
 	counts.Deleted, counts.Unchanged = len(removed), len(cmd.Put)+len(cmd.Delete)-len(set)-len(removed)
 	if len(set)+len(removed) == 0 {
 		return &Result{Edit: counts, Unchanged: true}
 	}
-	beneath := func(o *override) *override { return o.then.only(func(*override) bool { return !cmd.liftsAllBans }) }
-	next, limit := old.shortened(v.Revision, removed, beneath).with(set), maxOverrides(v.Format)
+	rest := func(o *override) *override { return edit.rests[o] }
+	next, limit := old.shortened(v.Revision, removed, rest).with(set), maxOverrides(v.Format)
 	if added := next.count() - old.count(); added > 0 && v.overrideCount+added > limit {
 		return rejected(api.InvalidRequest, "the catalog would have more than the maximum of %d overrides; "+
 			"remove %d first", limit, v.overrideCount+added-limit)
@@ -163,10 +151,81 @@ func (cmd *EditOverrides) apply(v *View, now uint64) *Result {
 				"use a pattern of the same length as an existing one",
 			cmd.Policy, maxPrefixes)
 	}
-	v.storePolicy(old.Doc, next, old.history.with(cmd.historyEntry(v, now, set, removed)))
+	v.storePolicy(old.Doc, next, old.history.with(cmd.historyEntry(v, now, &edit)))
 	v.noteOverrideEdits(cmd.Policy, slices.Concat(set, removed))
 	counts.Revision = v.Revision
 	return &Result{Edit: counts}
+}
+
+// overrideEdit collects the changes of an [EditOverrides].
+type overrideEdit struct {
+	set     []*override             // the new stacks
+	removed []*override             // the old stacks that lose layers
+	rests   map[*override]*override // what is left of those
+
+	// For the history of a single change.
+	lastWrite   api.Override
+	lastRemoval api.OverrideID
+}
+
+// hasTerms reports whether the rules of stack_edits.go apply to an id, instead of those of layers.go.
+func (p *Policy) hasTerms(id api.OverrideID) bool {
+	return formats.Terms.In(p.format) && id.Action != api.ActionBan
+}
+
+func (e *overrideEdit) remove(p *Policy, id api.OverrideID, liftsAllBans bool, revision uint64) (problem *api.Problem) {
+	old := p.get(id.Target())
+	if old == nil {
+		return nil
+	}
+	rest, found := old.then, true
+	if p.hasTerms(id) {
+		rest, found, problem = p.remove(id, revision)
+	} else if liftsAllBans {
+		rest = nil
+	}
+	if found {
+		if e.rests == nil {
+			e.rests = map[*override]*override{}
+		}
+		e.removed, e.rests[old], e.lastRemoval = append(e.removed, old), rest, id
+	}
+	return problem
+}
+
+func (e *overrideEdit) put(p *Policy, doc api.Override, expires, now uint64, counts *api.OverrideEditResult) *api.Problem {
+	if problem := policy.CheckOverrideFits(&p.Doc, &doc, p.format); problem != nil {
+		return problem
+	}
+	old := p.get(doc.ID())
+	var next *override
+	var lost []api.Override
+	if p.hasTerms(doc.ID()) {
+		var problem *api.Problem
+		if next, problem = p.put(doc, expires); problem != nil || old.isSameStack(next) {
+			return problem
+		}
+		lost = old.endedBy(next, now)
+	} else {
+		next = p.tableOf(doc.ID()).write(&p.Doc, doc, expires, p.format)
+		if old != nil && next.isBan() {
+			next = next.banOver(old)
+		}
+		if next == nil || old != nil && old.isUnchangedBy(next) {
+			return nil
+		}
+		lost = old.replacedBy(next, now)
+	}
+	if old == nil {
+		counts.Created++
+	} else {
+		counts.Updated++
+	}
+	if formats.Layers.In(p.format) {
+		noteReplaced(counts, lost)
+	}
+	e.set, e.lastWrite = append(e.set, next), doc
+	return nil
 }
 
 func noteReplaced(result *api.OverrideEditResult, lost []api.Override) {
@@ -180,29 +239,32 @@ func noteReplaced(result *api.OverrideEditResult, lost []api.Override) {
 }
 
 // historyEntry names the override if only one has changed, and otherwise counts them.
-func (cmd *EditOverrides) historyEntry(v *View, now uint64, set, removed []*override) *api.PolicyRevision {
+func (cmd *EditOverrides) historyEntry(v *View, now uint64, e *overrideEdit) *api.PolicyRevision {
 	r := &api.PolicyRevision{Revision: v.Revision, TimeNS: now, At: cmd.At, Author: cmd.Author, Reason: cmd.Reason}
 	switch {
-	case len(set)+len(removed) > 1:
-		r.Change, r.Set, r.Removed = api.OverridesEdited, len(set), len(removed)
-	case len(set) == 1:
-		r.Change, r.Override, r.Network = api.OverrideSet, set[0].id().Key, set[0].id().Network
-		written := set[0]
-		if written.isBan() && written.then != nil && written.then.revision == v.Revision { // beneath a file's
-			written = written.then
-		}
-		r.Reason, r.Plan = cmp.Or(r.Reason, written.note.Value().Reason), written.assignment().Plan
-		if set[0].isBan() {
+	case len(e.set)+len(e.removed) > 1:
+		r.Change, r.Set, r.Removed = api.OverridesEdited, len(e.set), len(e.removed)
+	case len(e.set) == 1:
+		doc := &e.lastWrite
+		r.Change, r.Override, r.Network = api.OverrideSet, doc.Key, doc.Network
+		r.Reason, r.Plan = cmp.Or(r.Reason, doc.Reason), doc.Plan
+		if doc.Action == api.ActionBan {
 			r.Change = api.BanSet
 		} else if formats.Layers.In(v.Format) {
-			r.Action = set[0].action()
+			r.Action = doc.Action
 		}
 		if formats.LimitsInHistory.In(v.Format) {
-			r.Limits = written.terms.document().Limits
+			r.Limits = doc.Limits
+		}
+		if formats.Terms.In(v.Format) {
+			r.Kind = policy.KindOf(doc)
 		}
 	default:
-		id := removed[0].id()
+		id := e.lastRemoval
 		r.Change, r.Override, r.Network = removalOf(id), id.Key, id.Network
+		if formats.Terms.In(v.Format) && id.Action != api.ActionBan {
+			r.Kind, r.Action = id.Kind, id.Action
+		}
 	}
 	return r
 }

@@ -48,7 +48,7 @@ func (cmd *PutPolicy) apply(v *View, now uint64) *Result {
 	}
 	doc.Revision = v.Revision
 	previous := cmp.Or(old, noPolicy)
-	v.storePolicy(doc, previous.exceptions, previous.history.with(&api.PolicyRevision{
+	v.storePolicy(doc, previous.afterEdit(&doc), previous.history.with(&api.PolicyRevision{
 		Revision: v.Revision, Change: change, TimeNS: now, Document: &doc, RevertedTo: cmd.RevertedTo,
 		At: cmd.At, Author: cmd.Author, Reason: cmd.Reason,
 	}))

@@ -109,7 +109,8 @@ func (cmd *FinishRestore) apply(v *View, now uint64) *Result {
 	for _, p := range saved.Policies() {
 		doc := p.Doc
 		doc.Revision = v.Revision
-		v.storePolicy(doc, restoredOverrides(p.exceptions, h.TimeNS, now), p.history.with(&api.PolicyRevision{
+		e := restoredOverrides(p.upgraded(&doc, saved.Format, v.Format), h.TimeNS, now)
+		v.storePolicy(doc, e, p.history.with(&api.PolicyRevision{
 			Revision: v.Revision, Change: api.PolicyRestored, TimeNS: now, Document: &doc,
 			At: cmd.At, Author: cmd.Author, Reason: cmd.Reason,
 		}))

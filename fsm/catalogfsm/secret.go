@@ -31,6 +31,9 @@ func (v *View) Secret() (_ wire.Secret, found bool) {
 // committed.
 func (v *View) setFormat(format uint8, secret []byte) {
 	v.splitCommitted = v.SplitCommitted() && formats.Cancels.In(max(v.Format, format))
+	for _, p := range v.Policies() {
+		v.setPolicy(v.resolve(p.Doc, p.upgraded(&p.Doc, v.Format, format), p.history))
+	}
 	v.Format = max(v.Format, format)
 	if v.secret == nil {
 		v.secret = secret

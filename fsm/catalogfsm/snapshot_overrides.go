@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"math"
 	"strings"
 	"unicode/utf8"
@@ -32,6 +33,10 @@ type storedTerms struct {
 	Limits []api.Limit `json:"limits,omitempty"`
 	Action string      `json:"action,omitempty"`
 	assignment
+
+	// From format 11 on.
+	Kind string `json:"kind,omitempty"`
+	Cuts []cuts `json:"cuts,omitempty"` // for each limit of a boost
 }
 
 // storedOverride is an override in formats 1 to 3, with the cluster time at which it expires.
@@ -56,8 +61,7 @@ func (w *snapshotWriter) writePacked(typ uint8, o *override) {
 	if !known {
 		number = uint64(len(w.termsNumbers))
 		w.termsNumbers[o.terms] = number
-		doc := o.terms.document()
-		w.writeJSON(recTerms, storedTerms{doc.Limits, doc.Action, assignment{doc.Plan, doc.StartsOn, doc.FromFile}})
+		w.writeJSON(recTerms, o.terms.expand())
 	}
 	id, note := o.id(), o.note.Value()
 	b := codec.AppendString(codec.AppendString(w.buf[:0], id.Key), id.Network)
@@ -77,11 +81,27 @@ func (sr *snapshotReader) readTerms(payload []byte) error {
 	doc := &api.Override{
 		Key: "*", Limits: t.Limits, Action: t.Action, Plan: t.Plan, StartsOn: t.StartsOn, FromFile: t.FromFile,
 	}
-	sr.terms = append(sr.terms, newTerms(doc))
+	sr.terms = append(sr.terms, t.intern())
 	if doc.Plan == "" && 0 <= doc.StartsOn && doc.StartsOn <= 31 { // the catalog has added it; see keepBillingDay
 		doc.StartsOn = 0
 	}
-	return cmp.Or(err, policy.CheckOverrideSupported(doc))
+	return cmp.Or(err, policy.CheckOverrideSupported(doc), t.checkKind())
+}
+
+func (s storedTerms) checkKind() error {
+	fits := false
+	switch s.Kind {
+	case "":
+		fits = s.Limits == nil || policy.IsList(s.Limits)
+	case api.KindPlan, api.KindTrial:
+		fits = s.Plan != ""
+	case api.KindContract, api.KindBoost:
+		fits = s.Limits != nil
+	}
+	if !fits {
+		return fmt.Errorf("the terms don't fit the kind %q", s.Kind)
+	}
+	return nil
 }
 
 func (sr *snapshotReader) readPackedOverride(payload []byte) (*override, error) {
@@ -107,5 +127,5 @@ func readStoredOverride(payload []byte) (*override, error) {
 	if err := cmp.Or(decodeStrict(payload, &o), policy.CheckOverrideSupported(&o.Override)); err != nil {
 		return nil, err
 	}
-	return newOverride(o.Override, o.Expires), nil
+	return newOverride(o.Override, o.Expires), storedTermsOf(&o.Override).checkKind()
 }

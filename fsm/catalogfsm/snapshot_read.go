@@ -52,6 +52,7 @@ func readSnapshot(r io.Reader) (snapshot.Header, *View, error) {
 	}
 	for _, p := range sr.policies {
 		e := noExceptions.with(slices.Concat(p.overrides, p.bans))
+		e.oldNames = p.oldNames
 		if e.overrides.checkPlans(&p.doc) != nil {
 			return h, nil, fmt.Errorf("an override of policy %s has an unknown plan", p.doc.Name)
 		}
@@ -74,6 +75,7 @@ type loadedPolicy struct {
 	history   history
 	overrides []*override
 	bans      []*override
+	oldNames  []string
 }
 
 func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
@@ -146,6 +148,8 @@ func (sr *snapshotReader) readPartOf(p *loadedPolicy, typ uint8, payload []byte)
 		err := decodeStrict(payload, r)
 		p.history = p.history.with(r)
 		return err
+	case recOldNames:
+		return decodeStrict(payload, &p.oldNames)
 	case recOverride:
 		return p.addOverride(readStoredOverride(payload))
 	case recPackedOverride:
@@ -183,7 +187,7 @@ func (p *loadedPolicy) addCovered(o *override, err error) error {
 	fits := len(list) > 0
 	if fits {
 		for last = range list[len(list)-1].layers() {
-			fits = fits && last.sortKey == o.sortKey && last.covers(o, header.Newest)
+			fits = fits && last.sortKey == o.sortKey && last.mayLieOn(o)
 		}
 	}
 	if !fits {

@@ -21,6 +21,7 @@ import (
 //	11 from format 5 on: pastPools, sorted by policy
 //	6 for each chunk of the restore in progress: its bytes
 //	2 api.Policy, for each policy, sorted by name; each is followed by
+//	12 from format 11 on, if it is older than that: the list of its [exceptions.oldNames]
 //	3 api.PolicyRevision, for its history: first the documents, then the changes
 //	  of overrides, oldest first
 //	4 in formats 1 to 3: storedOverride, for each override, sorted by sortKeyOf
@@ -38,6 +39,7 @@ const (
 	recRevoked        = 9
 	recCovered        = 10
 	recPastPools      = 11
+	recOldNames       = 12
 )
 
 type storedHead struct {
@@ -138,6 +140,9 @@ func (c *Capture) WriteTo(out io.Writer) (int64, error) {
 	}
 	for _, p := range v.Policies() {
 		w.writeJSON(recPolicy, p.Doc)
+		if p.oldNames != nil {
+			w.writeJSON(recOldNames, p.oldNames)
+		}
 		for _, r := range slices.Concat(p.history.documents, p.history.overrides) {
 			w.writeJSON(recRevision, r)
 		}

@@ -117,7 +117,7 @@ func (o *override) hasEnded(clock Clock, now uint64) bool {
 // Renewal returns when the window at a time of day ends for the keys of an override that is written then. ok is false if p has no
 // billed limit.
 func (p *Policy) Renewal(doc api.Override, wall int64) (end int64, ok bool) {
-	day := cmp.Or(policy.BillingDay(&doc), p.overrides.billingDay(api.OverrideID{Key: doc.Key, Network: doc.Network}))
+	day := cmp.Or(policy.BillingDay(&doc), p.billingDay(api.OverrideID{Key: doc.Key, Network: doc.Network}))
 	return renewalOf(p.Set, day, wall)
 }
 
@@ -138,32 +138,24 @@ func renewalOf(s *policy.Set, day, wall int64) (end int64, ok bool) {
 	return new(algorithm.New(*billed, calendar.NewZone(s.Zone), header.Newest)).Calendar().NthStart(wall, 1)
 }
 
-// successorOf returns the override that a key has after the until of o, or nil for the policy's limits. isKnown is false unless both
-// have limits, and the second is permanent. o may be nil.
-func (p *Policy) successorOf(o *override, key string) (next *override, isKnown bool) {
-	if o == nil || o.until == 0 || o.action() != "" {
-		return nil, false
-	}
-	next = cmp.Or(o.then, p.overrides.matchIf(key, func(wider *override) bool { return wider.sortKey != o.sortKey }))
-	return next, next == nil || next.expires == 0 && next.action() == ""
-}
-
-// withEnd returns s with the limits that follow it, if a window of s ends at until. That may be 0.
-func (p *Policy) withEnd(s *policy.Set, until int64, next *override) *policy.Set {
+// withEnd returns the set s of a key with the limits that follow it, if a window of s ends at until. That may be 0.
+func (p *Policy) withEnd(s *policy.Set, key string, until int64, next basis) *policy.Set {
 	if until == 0 || s.Promoted != nil || s.Mode != wire.ModeStrict {
 		return s
 	}
 	if end, _ := renewalOf(s, 0, until-1); end != until {
 		return s
 	}
-	ending, following := s.LimitSet, p.Set.LimitSet
-	if next != nil {
-		following = p.resolveOverride("", next).LimitSet
-	}
+	ending, following := s.LimitSet, p.setOf(key, "", next).LimitSet
 	following.Revision = 0
 	ending.Until, ending.Next = until, string(wire.AppendLimitSet(nil, &following))
 	if len(s.Encoded)+len(ending.Next) > wire.MaxOpBytes/2 {
 		return s
 	}
 	return policy.NewSet(ending)
+}
+
+// HasEnd reports whether a layer of a target ends at a time of day.
+func (p *Policy) HasEnd(id api.OverrideID, wall int64) bool {
+	return p.get(id).find(func(layer *override) bool { return layer.until == wall }) != nil
 }

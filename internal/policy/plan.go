@@ -11,6 +11,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy/describe"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // PlanNames returns the names of p's plans, sorted.
@@ -45,6 +46,23 @@ func PlanLimits(p *api.Policy, plan string) []api.Limit {
 
 // IsPlanOrBan reports whether o assigns a plan or is a ban.
 func IsPlanOrBan(o *api.Override) bool { return o.Plan != "" || o.Action == api.ActionBan }
+
+// KindOf returns the kind of a stored layer, or of the layer that a write sets.
+func KindOf(o *api.Override) string {
+	switch {
+	case o.Kind != "":
+		return o.Kind
+	case o.Action != "":
+		return api.KindAction
+	case o.Plan != "" && o.IsTemporary() && o.Then == nil:
+		return api.KindTrial
+	case o.Plan != "":
+		return api.KindPlan
+	case o.IsTemporary():
+		return api.KindBoost
+	}
+	return api.KindContract
+}
 
 // HasClosedLimit reports whether a plan of p has a limit that allows nothing.
 func HasClosedLimit(p *api.Policy) bool {
@@ -99,12 +117,21 @@ func StartingOn(day int64, limits []api.Limit) []api.Limit {
 
 func isMonthly(l api.Limit) bool { return l.Per == api.Month }
 
-// CheckOverrideFits returns a problem if an override relies on something that p lacks.
-func CheckOverrideFits(p *api.Policy, o *api.Override) *api.Problem {
+// CheckOverrideFits returns a problem if an override relies on something that p lacks, in a cluster that uses a format.
+func CheckOverrideFits(p *api.Policy, o *api.Override, format uint8) *api.Problem {
 	if o.Then != nil {
-		if problem := CheckOverrideFits(p, o.Then); problem != nil {
+		if problem := CheckOverrideFits(p, o.Then, format); problem != nil {
 			return problem
 		}
+	}
+	if formats.Terms.In(format) && o.Limits != nil { // judge the changes with what they inherit
+		o = &api.Override{Limits: slices.Clone(o.Limits)}
+		for i, change := range o.Limits {
+			o.Limits[i].Algorithm = cmp.Or(change.Algorithm, cmp.Or(LimitNamed(p, change.Name), &change).Algorithm)
+			o.Limits[i].Keep = cmp.Or(change.Keep, cmp.Or(LimitNamed(p, change.Name), &change).Keep)
+		}
+	} else if o.Limits != nil && !IsList(o.Limits) {
+		return api.NewProblem(api.InvalidPolicy, "the limits of %.140q are incomplete", o.ID())
 	}
 	_, hasPlan := p.Plans[o.Plan]
 	switch credits := slices.IndexFunc(o.Limits, hasCredits); {

@@ -114,7 +114,7 @@ func resolve(p *api.Policy, inherited inheritance) *Set {
 }
 
 // ResolveOverride returns the set for the keys of an override of p, in a cluster that uses a format. Even if o has no plan, it may
-// have a billing day.
+// have a billing day. If it has a kind, its limits are the result of [Apply], and may be closed like a plan's.
 func ResolveOverride(p api.Policy, o *api.Override, format uint8) *Set {
 	// Under an action, a key keeps its limits, because a level forgets a part of its debt if its limit shrinks.
 	base := o
@@ -137,7 +137,7 @@ func ResolveOverride(p api.Policy, o *api.Override, format uint8) *Set {
 	}
 
 	var inherited inheritance
-	hasLimits := base.Plan != "" || base.Action == "" && !slices.ContainsFunc(limits, allowsNothing)
+	hasLimits := base.Plan != "" || base.Kind != "" || base.Action == "" && !slices.ContainsFunc(limits, allowsNothing)
 	if hasLimits {
 		if formats.ExtendedSets.In(format) {
 			inherited.meters = new(limitSetOf(&p)).OwnMeters()

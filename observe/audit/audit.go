@@ -35,8 +35,9 @@ type Change struct {
 	Enforcement string  `json:"enforcement,omitempty"`
 	Auth        string  `json:"auth,omitempty"` // enabled or disabled
 
-	OverrideAction string       `json:"override_action,omitempty"` // that is set; or ban, if one is lifted
-	Limits         []api.Limit  `json:"limits,omitempty"`          // of an override; a merge lists its result
+	OverrideAction string       `json:"override_action,omitempty"` // that is set or removed
+	Kind           string       `json:"kind,omitempty"`            // of the layer that a removal names
+	Limits         []api.Limit  `json:"limits,omitempty"`          // that an override changes
 	TTL            api.Duration `json:"ttl,omitempty"`             // of an override
 	Until          string       `json:"until,omitempty"`           // likewise
 	Then           string       `json:"then,omitempty"`            // the plan that follows it

@@ -21,6 +21,12 @@ func Override(o *api.Override) string {
 // Effect is like [Override], but leaves out what lies beneath.
 func Effect(o *api.Override) string {
 	text := cmp.Or(o.Action, Limits(o.Limits), "plan "+o.Plan)
+	switch o.Kind {
+	case api.KindTrial:
+		text = "trial of " + text
+	case api.KindContract, api.KindBoost:
+		text = o.Kind + " of " + text
+	}
 	if o.StartsOn != 0 {
 		text += fmt.Sprintf(", starts on day %d", o.StartsOn)
 	}
@@ -46,6 +52,8 @@ func RemoveCommand(policy string, id api.OverrideID) string {
 	command, action := "rlstore policy override rm "+policy, ""
 	if id.Action != "" {
 		action = " --action " + id.Action
+	} else if id.Kind != "" {
+		action = " --kind " + id.Kind
 	}
 	switch {
 	case id.Network != "":

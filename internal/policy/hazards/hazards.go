@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/util/safetext"
 )
 
@@ -29,12 +30,14 @@ func hazard(format string, args ...any) Hazard {
 // Stored is a policy before an edit. A policy can have millions of overrides, so the rules read them only if they must.
 type Stored struct {
 	Policy *api.Policy // nil if there is none
+	Format uint8       // of the cluster
 
 	Overrides  iter.Seq[api.Override] // including the bans
 	Exemptions iter.Seq[api.Override] // the overrides that allow all takes
 
-	// Applying returns the stack that applies to the keys of an id, or nil. For a ban, it is the ban with that id.
-	Applying func(api.OverrideID) *api.Override
+	// Covering returns the stacks that match all keys of an id, the narrowest first. For a ban, it returns the ban with
+	// that id.
+	Covering func(api.OverrideID) []*api.Override
 	// IsUsed reports whether a key is known to have spent tokens.
 	IsUsed func(key string) bool
 }
@@ -43,10 +46,18 @@ type Stored struct {
 func Empty() Stored {
 	none := slices.Values([]api.Override(nil))
 	return Stored{
-		Overrides: none, Exemptions: none,
-		Applying: func(api.OverrideID) *api.Override { return nil },
+		Format: header.Newest, Overrides: none, Exemptions: none,
+		Covering: func(api.OverrideID) []*api.Override { return nil },
 		IsUsed:   func(string) bool { return false },
 	}
+}
+
+// own returns the stack or the ban with exactly this id, or nil.
+func (s Stored) own(id api.OverrideID) *api.Override {
+	if stacks := s.Covering(id); len(stacks) > 0 && stacks[0].ID() == id {
+		return stacks[0]
+	}
+	return nil
 }
 
 // maxListed bounds the hazards in one message, since a block list can have thousands.

@@ -9,15 +9,15 @@ import (
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 )
 
-// OfOverrides returns the hazards of an edit of a stored policy's overrides. Its merges must be unresolved.
+// OfOverrides returns the hazards of an edit of a stored policy's overrides.
 func OfOverrides(stored Stored, put []api.Override, removed []api.OverrideID) (list []Hazard) {
 	p := stored.Policy
 	check := cmp.Or(p.Check, &policy.DefaultCheck)
 	var added []api.Override // those whose keys don't have that effect yet
 	for i := range put {
 		o := &put[i]
-		before := stored.Applying(o.ID())
-		isStored := before != nil && before.ID() == o.ID()
+		before := stored.own(o.ID())
+		isStored := before != nil
 		if !isStored && isRawSecret(check, o) {
 			list = append(list, rawSecret(p.Name, o))
 			continue // the other hazards would name the key
@@ -30,50 +30,19 @@ func OfOverrides(stored Stored, put []api.Override, removed []api.OverrideID) (l
 		if !isStored || before.Action != o.Action {
 			added = append(added, *o)
 		}
-		list = append(list, ofLimits(p, before, o)...)
+		list = append(list, ofChanges(stored, o)...)
 	}
 	// A single write and a policy file mean to replace the exemption that they name, but a block list doesn't.
-	ended := slices.Clone(removed)
+	var ended []api.OverrideID
+	for _, id := range removed {
+		ended = append(ended, id.Target())
+	}
 	for _, o := range added {
 		if len(put) == 1 || o.FromFile {
 			ended = append(ended, o.ID())
 		}
 	}
-	return slices.Concat(list, newExemptions(stored, check, added), lostExemptions(stored, added, ended))
-}
-
-// ofLimits returns the hazards of custom limits for keys to which before applies. before may be nil.
-func ofLimits(p *api.Policy, before, o *api.Override) []Hazard {
-	id := o.ID()
-	if o.Merge && !overrides.IsTemporary(o) && before != nil && overrides.IsPermanentPlan(before) {
-		return []Hazard{hazard("a merge without an end would take %s off the plan %s, so later edits of the plan "+
-			"wouldn't reach it; add a ttl (--ttl), or assign another plan", id, before.Plan)}
-	}
-	if o.Merge || len(o.Limits) == 0 {
-		return nil
-	}
-	for before != nil && before.Action != "" { // compare with the limits that the key would otherwise have
-		before = before.Then
-	}
-	if before == nil && id.Key != "*" && overrides.MayBeAnonymous(p, id) {
-		p = policy.AnonymousPart(p)
-	}
-	old, next := overrides.ChargedLimits(p, before), overrides.ChargedLimits(p, o)
-	isFilesOwn := before != nil && before.ID() == id && before.FromFile && before.Limits != nil
-	if o.FromFile && isFilesOwn { // a file can remove a quota from both the policy and the override
-		remaining := slices.Concat(p.Limits, next)
-		old = slices.DeleteFunc(slices.Clone(old), func(l api.Limit) bool {
-			return !slices.ContainsFunc(remaining, func(other api.Limit) bool { return other.Per == l.Per })
-		})
-	}
-	list := append(droppedQuotas(o, old, next), renamed(id.String(), old, next)...)
-	switch {
-	case o.FromFile: // it must still apply after a billing service has given the key a day
-		return append(list, movedMonths(id, p.Limits, next)...)
-	case !overrides.IsTemporary(o) || overrides.BillingDay(before) == 0: // temporary limits keep the key's own day
-		return append(list, movedMonths(id, old, next)...)
-	}
-	return list
+	return slices.Concat(list, ofTwins(stored, put, removed), newExemptions(stored, check, added), lostExemptions(stored, added, ended))
 }
 
 // newExemptions finds the first exemption of addresses in a policy whose keys visitors choose.

@@ -28,7 +28,8 @@ func OfPolicy(stored Stored, next *api.Policy) []Hazard {
 				"when a window begins", a.Name))
 		}
 	}
-	return slices.Concat(list, pinnedBursts(old, next), ofCheck(stored, next))
+	return slices.Concat(list, pinnedBursts(old, next), plansWithoutOverage(old, next), ofContracts(stored, next),
+		ofCheck(stored, next))
 }
 
 // ofSettings returns the hazards that a policy has on its own.

@@ -1,14 +1,13 @@
 package overrides
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
-// Stacks returns the stacks that match an explained key. The first applies, and each uncovers the next when it ends.
+// Stacks returns the stacks that match an explained key. The narrowest comes first.
 func Stacks(x *api.Explanation) (stacks []*api.Override) {
 	if x.Override != nil {
 		stacks = append(stacks, x.Override)
@@ -19,12 +18,17 @@ func Stacks(x *api.Explanation) (stacks []*api.Override) {
 	return stacks
 }
 
-// Current returns the stack that applies to the keys of an id, or nil. x explains the id's key, pattern or network.
+// Covering returns the stacks that match all keys of an id, the narrowest first. x explains its key, pattern or network.
+func Covering(x *api.Explanation, id api.OverrideID) []*api.Override {
+	return slices.DeleteFunc(Stacks(x), func(stack *api.Override) bool {
+		return id.Network != "" && !IsShared(*stack) // an IPv6 caller's key looks like a network
+	})
+}
+
+// Current returns the first of [Covering], or nil.
 func Current(x *api.Explanation, id api.OverrideID) *api.Override {
-	for _, stack := range Stacks(x) {
-		if id.Network == "" || IsShared(*stack) { // an IPv6 caller's key looks like a network
-			return stack
-		}
+	if stacks := Covering(x, id); len(stacks) > 0 {
+		return stacks[0]
 	}
 	return nil
 }
@@ -40,30 +44,40 @@ func Applying(x *api.Explanation, id api.OverrideID) *api.Override {
 	return nil
 }
 
-// Base returns the layer whose limits an explained key has, even under a ban or a temporary action, or nil.
-func Base(x *api.Explanation) *api.Override {
-	if x.Override != nil && x.Override.Action == "" {
-		return x.Override
-	}
-	return x.LimitsFrom
-}
-
-// Limits returns the limits of an explained key of p, with all that they inherit. part is p or its anonymous part.
-func Limits(p, part *api.Policy, x *api.Explanation) []api.Limit {
-	base := Base(x)
-	if base == nil {
-		return policy.StartingOn(x.BillingDay, part.Limits)
-	}
-	return policy.InheritedLimitsOf(part, &api.Override{Limits: writtenLimits(p, base, x.BillingDay)})
-}
-
-// writtenLimits returns the limits of a layer. The months of a temporary one start on the key's day, unless they say.
-func writtenLimits(p *api.Policy, layer *api.Override, day int64) []api.Limit {
-	limits := slices.Clone(policy.LimitsOf(p, layer))
-	for i, l := range limits {
-		if l.Per == api.Month && IsTemporary(layer) {
-			limits[i].StartsOn = cmp.Or(l.StartsOn, day)
+// Shape returns the limits of part, which is p or its anonymous part, for the keys that these stacks match, the narrowest
+// first. Only their numbers may be wrong, because a response doesn't say whether a boost is a minimum or a maximum.
+func Shape(p, part *api.Policy, stacks []*api.Override) []api.Limit {
+	limits := part.Limits
+	var changes []*api.Override
+	for _, stack := range stacks {
+		changes = append(changes, Of(stack)...)
+		if plan := Find(stack, api.KindTrial, api.KindPlan); plan != nil {
+			limits = policy.LimitsOf(p, plan)
+			break
 		}
 	}
+	for _, layer := range slices.Backward(changes) {
+		limits = policy.Apply(p, limits, layer.Limits, nil)
+	}
 	return limits
+}
+
+// Decider returns the stack that decides between allow, deny and limits, or nil.
+func Decider(stacks []*api.Override) *api.Override {
+	for _, stack := range stacks {
+		if Find(stack, api.KindAction, api.KindTrial, api.KindContract, api.KindPlan) != nil {
+			return stack
+		}
+	}
+	return nil
+}
+
+// Twin returns the id of {acme} for that of {acme}*, and the reverse. ok is false for any other id.
+func Twin(id api.OverrideID) (twin api.OverrideID, ok bool) {
+	key, isPattern := api.CutPattern(id.Key)
+	twin.Key = key
+	if !isPattern {
+		twin.Key += "*"
+	}
+	return twin, id.Action == "" && key == "{"+api.Tag(key)+"}"
 }

@@ -3,6 +3,7 @@ package overrides
 import (
 	"iter"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
@@ -28,16 +29,17 @@ func NewIndex(list []api.Override, action string) Index {
 	return indexOf(list, func(o *api.Override) bool { return o.Action == action })
 }
 
-// Lookup returns a function like [Applying] for a list of all overrides and bans of a policy.
-func Lookup(list []api.Override) func(api.OverrideID) *api.Override {
+// Lookup returns a function like [Covering] for a list of a policy's overrides and bans. For the id of a ban, it returns
+// only that ban.
+func Lookup(list []api.Override) func(api.OverrideID) []*api.Override {
 	bans, others := indexOf(list, IsBan), indexOf(list, func(o *api.Override) bool { return !IsBan(o) })
-	return func(id api.OverrideID) *api.Override {
+	return func(id api.OverrideID) []*api.Override {
 		keys := &api.Override{Key: id.Key, Network: id.Network}
 		if id.Action != api.ActionBan {
-			return others.Covering(keys)
+			return slices.Collect(others.all(keys))
 		}
 		if ban := bans.Covering(keys); ban != nil && ban.ID() == id {
-			return ban
+			return []*api.Override{ban}
 		}
 		return nil
 	}
@@ -65,23 +67,30 @@ func indexOf(list []api.Override, includes func(*api.Override) bool) Index {
 
 // Covering returns the narrowest entry that matches all keys of o, or nil.
 func (x Index) Covering(o *api.Override) *api.Override {
-	if exact := x.keys[o.Key]; exact != nil {
-		return exact
-	}
-	prefix, isPattern := api.CutPattern(o.Key)
-	if len(x.networks) > 0 && !isPattern {
-		for network := range enclosingNetworks(policy.CallerOf(o.Key + o.Network)) {
-			if wider := x.networks[network]; wider != nil {
-				return wider
-			}
-		}
-	}
-	for n := len(prefix); n >= 0; n-- {
-		if wider := x.prefixes[prefix[:n]]; wider != nil {
-			return wider
-		}
+	for narrowest := range x.all(o) {
+		return narrowest
 	}
 	return nil
+}
+
+// all iterates over the entries that match all keys of o, the narrowest first.
+func (x Index) all(o *api.Override) iter.Seq[*api.Override] {
+	return func(yield func(*api.Override) bool) {
+		stopsAt := func(entry *api.Override) bool { return entry != nil && !yield(entry) }
+		if stopsAt(x.keys[o.Key]) {
+			return
+		}
+		prefix, isPattern := api.CutPattern(o.Key)
+		if len(x.networks) > 0 && !isPattern {
+			for network := range enclosingNetworks(policy.CallerOf(o.Key + o.Network)) {
+				if stopsAt(x.networks[network]) {
+					return
+				}
+			}
+		}
+		for n := len(prefix); n >= 0 && !stopsAt(x.prefixes[prefix[:n]]); n-- {
+		}
+	}
 }
 
 // enclosingNetworks iterates over the networks that contain an address or a network, smallest first.

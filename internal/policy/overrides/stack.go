@@ -1,12 +1,12 @@
-// Package overrides interprets a key's overrides and predicts how a write will change them. The HTTP API, the CLI and the
-// dashboard all use it. It performs no I/O and never reads the clock.
+// Package overrides interprets the overrides in responses and writes. The HTTP API, the CLI and the dashboard all use it.
+// It performs no I/O and never reads the clock.
 //
-// A stack is an override together with the overrides beneath it, which are linked through Then; nil is the empty stack.
-// The catalog applies writes with its own implementation, which is frozen with its formats, and a property test checks
-// that the two agree.
+// A stack is the layers of one target, which are linked through Then; nil is the empty stack. The catalog has the rules by
+// which writes change a stack, and by which stacks give a key its limits.
 package overrides
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -31,8 +31,26 @@ func IsTemporary(o *api.Override) bool { return o.ExpiresInMS > 0 || o.IsTempora
 // IsPermanentPlan reports whether o is a plan without an end.
 func IsPermanentPlan(o *api.Override) bool { return o.Plan != "" && !IsTemporary(o) }
 
-// IsTerms reports whether o is a trial, a pending change of plan or limits, which are hard to bring back.
-func IsTerms(o *api.Override) bool { return o.Action == "" && !IsPermanentPlan(o) }
+// Find returns the first layer of a stack that has one of these kinds, or nil.
+func Find(stack *api.Override, kinds ...string) *api.Override {
+	for ; stack != nil && !slices.Contains(kinds, policy.KindOf(stack)); stack = stack.Then {
+	}
+	return stack
+}
+
+// RemovableKinds has the values of [api.OverrideID.Kind].
+var RemovableKinds = []string{api.KindPlan, api.KindTrial, api.KindContract, api.KindBoost, api.KindFile}
+
+// IsRemovedBy reports whether a removal names a layer.
+func IsRemovedBy(layer *api.Override, id api.OverrideID) bool {
+	switch id.Kind {
+	case "":
+		return id.Action != "" && layer.Action == id.Action
+	case api.KindFile:
+		return layer.FromFile && !IsTemporary(layer)
+	}
+	return id.Kind == api.KindPlan || id.Kind == policy.KindOf(layer)
+}
 
 // HaveSameEffect reports whether two layers give their keys the same action, plan or limits.
 func HaveSameEffect(a, b *api.Override) bool {
@@ -69,4 +87,10 @@ func Outlasts(a, b *api.Override) bool {
 	}
 	haveSameEnd := a.Until != "" && a.Until == b.Until
 	return !haveSameEnd && Left(a) > Left(b)+time.Millisecond // responses round up
+}
+
+// KeptLongerBan reports whether a write was a ban that did nothing, because the stored one ends later.
+func KeptLongerBan(write, stored *api.Override) bool {
+	kept := cmp.Or(stored.Then, stored) // beneath a file's ban
+	return IsBan(write) && write.TTL != 0 && Outlasts(kept, write)
 }

@@ -11,24 +11,32 @@ import (
 // maxUntil is the longest ttl.
 const maxUntil = 366 * 24 * time.Hour
 
-// Renewal returns when the billing period at a time of day ends for the keys of a write, if their policy has one.
-type Renewal func(write api.Override, wall int64) (end int64, ok bool)
+// Calendar is what the catalog knows about the ends of a policy's overrides.
+type Calendar interface {
+	// Renewal returns when the billing period at a time of day ends for the keys of a write, if their policy has one.
+	Renewal(write api.Override, wall int64) (end int64, ok bool)
+	// HasEnd reports whether a layer of a target ends at a time of day.
+	HasEnd(id api.OverrideID, wall int64) bool
+}
 
 // ResolveUntil turns the until of a parsed write into that of a command, and gives it the ttl that is left until then.
-func ResolveUntil(p *api.Policy, o *api.Override, now time.Time, clockAdvice string, renewal Renewal) error {
+func ResolveUntil(p *api.Policy, o *api.Override, now time.Time, clockAdvice string, c Calendar) error {
 	zone, err := time.LoadLocation(p.TimeZone)
 	if err != nil { // only another version knew it
 		zone = time.UTC
 	}
 	var end time.Time
 	if o.Until == api.UntilRenewal {
-		wall, ok := renewal(*o, now.UnixNano())
+		wall, ok := c.Renewal(*o, now.UnixNano())
 		if end = time.Unix(0, wall); !ok {
 			err = api.NewProblem(api.InvalidRequest,
 				"policy %s has no limit with keep or credits, so nothing renews; give until a date and time", p.Name)
 		}
 	} else {
 		end, err = humantime.Parse(o.Until, zone) // the parser has checked it
+		if err == nil && o.Plan != "" && !c.HasEnd(o.ID(), end.UnixNano()) {
+			end = backToRenewal(o, now, end, c)
+		}
 	}
 	clock := ". The cluster's clock shows " + now.In(zone).Format(time.RFC3339) + clockAdvice
 	switch left := end.Sub(now); {
@@ -44,4 +52,24 @@ func ResolveUntil(p *api.Policy, o *api.Override, now time.Time, clockAdvice str
 		o.Until, o.TTL = strconv.FormatInt(end.UnixNano(), 10), api.Duration(left)
 	}
 	return nil
+}
+
+// backToRenewal returns the future renewal that the end of a plan follows closely, or else that end. A billing service's
+// period ends at the time of the sign-up, and a plan that outlasted the renewal by those hours would get another allowance.
+func backToRenewal(plan *api.Override, now, end time.Time, c Calendar) time.Time {
+	const maxLag = 24 * time.Hour
+	if end.Sub(now) > maxUntil+maxLag { // it will be rejected, and may not fit into an int64
+		return end
+	}
+	next, ok := c.Renewal(*plan, end.UnixNano())
+	if !ok {
+		return end
+	}
+	afterNext, _ := c.Renewal(*plan, next)
+	lag := min(maxLag, time.Duration(afterNext-next)/5)
+	wall, _ := c.Renewal(*plan, end.Add(-lag).UnixNano())
+	if renewal := time.Unix(0, wall); renewal.Before(end) && renewal.After(now) {
+		return renewal
+	}
+	return end
 }

@@ -22,13 +22,7 @@ type checker struct {
 	longList     *yamltext.LongList // nil unless the text is a file
 	acceptsLists bool               // a list in a file counts as one document for each item
 
-	policy     OverridesOf // the policy whose overrides are being read; nil if it is unknown
-	creditHeir *yaml.Node  // see [checker.findCreditHeir]
-	rateAdvice string      // ends the error about a missing rate
-
-	// A policy file may have an override that [ZeroedAdvice] describes, since the cluster may already store it as a deny.
-	acceptsZeroed bool
-	zeroed        []api.OverrideID
+	policy OverridesOf // the policy whose overrides are being read; nil if it is unknown
 
 	errs  []api.FieldError
 	trial bool // the document is a corrected copy; see [yamltext.Check]

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -46,9 +47,15 @@ func (c *checker) readRequiredLimits(n *yaml.Node, path string, fields fieldMap)
 // override.
 const poolName = "pool"
 
+// The name of a list's only limit, and the beginning of the names that several limits get from their positions.
+const (
+	soleLimit   = "default"
+	limitPrefix = "limit-"
+)
+
 // readLimits reads the limits of a key or of a pool.
 func (c *checker) readLimits(n *yaml.Node, path string, pool bool) []api.Limit {
-	maxCount, soleName, namePrefix := policy.MaxLimits, "default", "limit-"
+	maxCount, soleName, namePrefix := policy.MaxLimits, soleLimit, limitPrefix
 	if pool {
 		maxCount, soleName, namePrefix = policy.MaxPoolLimits, poolName, poolName+"-"
 	}
@@ -67,7 +74,7 @@ func (c *checker) readLimits(n *yaml.Node, path string, pool bool) []api.Limit {
 	first := map[string]int{} // index of the limit with this name
 	for i, v := range n.Content {
 		at := fmt.Sprintf("%s[%d]", path, i)
-		limits[i] = c.readLimit(v, at)
+		limits[i] = c.readLimit(v, at, nil)
 		l := &limits[i]
 		switch {
 		case l.Name != "" && strings.HasPrefix(l.Name, poolName) != pool:
@@ -99,10 +106,17 @@ func (c *checker) readLimits(n *yaml.Node, path string, pool bool) []api.Limit {
 	return limits
 }
 
-// readLimit reads one limit. Its name is "" if the document has none.
-func (c *checker) readLimit(n *yaml.Node, path string) api.Limit {
-	l := api.Limit{Algorithm: api.AlgorithmTokenBucket, Credits: n == c.creditHeir}
-	fields, ok := c.readMapping(n, path, "{rate: 100, per: 1s}", limitFields)
+// readLimit reads one limit. Its name is "" if the document has none. For a change, base is the limit that it
+// changes, whose algorithm and period are the defaults. Otherwise, base is nil.
+func (c *checker) readLimit(n *yaml.Node, path string, base *api.Limit) api.Limit {
+	l, known := api.Limit{Algorithm: api.AlgorithmTokenBucket}, limitFields
+	if base != nil {
+		l.Algorithm, l.Per = base.Algorithm, base.Per
+		if findField(n, "stated") != nil { // it is from a response, which also has the zeros
+			known = append(slices.Clip(known), "stated")
+		}
+	}
+	fields, ok := c.readMapping(n, path, "{rate: 100, per: 1s}", known)
 	if !ok {
 		return l
 	}
@@ -137,6 +151,8 @@ func (c *checker) readLimit(n *yaml.Node, path string) api.Limit {
 	}
 	if wire.TraitsOf(l).Permits {
 		c.readMax(n, path, fields, &l)
+	} else if base != nil {
+		c.readChangedRate(path, fields, &l)
 	} else {
 		c.readRate(n, path, fields, &l)
 	}
@@ -233,20 +249,8 @@ func (c *checker) readRate(n *yaml.Node, path string, fields fieldMap, l *api.Li
 		rateOK = true
 	} else if l.Overage && v != nil && isZero(v) {
 		rateOK = true
-	} else if v := c.require(n, path, fields, "rate", missing+c.rateAdvice); v != nil {
-		switch _, err := human.Int(v.Value); {
-		case err == human.ErrFraction && strings.ContainsAny(v.Value, "kK"):
-			c.errorf(v, path+".rate", "must be a whole number, not %s; k means 1000, "+
-				"so this leaves a part of a token; round it", clip(v.Value))
-		case err == human.ErrFraction:
-			c.errorf(v, path+".rate", "must be a whole number, not %s; use a longer period instead, "+
-				"such as rate: 1 with per: 2s for half a token per second", clip(v.Value))
-		default:
-			l.Rate, rateOK = c.readWholeNumber(v, path+".rate", api.MaxCost)
-			if isOverride := c.rateAdvice != ""; isOverride && unlimited.MatchString(v.Value) {
-				c.advise("; for no limits at all, use the action allow. The rate 0 denies every take")
-			}
-		}
+	} else if v := c.require(n, path, fields, "rate", missing); v != nil {
+		l.Rate, rateOK = c.readTokens(v, path+".rate")
 	}
 	if v := c.require(n, path, fields, "per", "missing; add the length of the period, such as 1s or 24h"); v != nil {
 		l.Per, perOK = c.readPer(v, path+".per", traits.Calendar)
@@ -265,6 +269,21 @@ func (c *checker) readRate(n *yaml.Node, path string, fields fieldMap, l *api.Li
 	if v != nil {
 		l.Burst, _ = c.readWholeNumber(v, path+".burst", api.MaxCost)
 	}
+}
+
+// readTokens reads a rate above 0.
+func (c *checker) readTokens(n *yaml.Node, path string) (tokens int64, ok bool) {
+	switch _, err := human.Int(n.Value); {
+	case err == human.ErrFraction && strings.ContainsAny(n.Value, "kK"):
+		c.errorf(n, path, "must be a whole number, not %s; k means 1000, "+
+			"so this leaves a part of a token; round it", clip(n.Value))
+	case err == human.ErrFraction:
+		c.errorf(n, path, "must be a whole number, not %s; use a longer period instead, "+
+			"such as rate: 1 with per: 2s for half a token per second", clip(n.Value))
+	default:
+		return c.readWholeNumber(n, path, api.MaxCost)
+	}
+	return 0, false
 }
 
 // checkSpeed rejects more than one token per nanosecond, which is the resolution of cluster time.

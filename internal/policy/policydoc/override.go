@@ -3,8 +3,6 @@ package policydoc
 import (
 	"encoding/json"
 	"fmt"
-	"regexp"
-	"slices"
 	"strings"
 	"time"
 
@@ -23,15 +21,15 @@ const (
 	maxOverrideTTL = year
 )
 
-// overrideFields are the fields that a document may have. The server sets the last six. It ignores five
-// of them, but rejects expires_in_ms: ignoring that would make a temporary override permanent.
+// overrideFields are the fields that a document may have. Those after then are ignored, because responses have them or
+// they no longer matter. expires_in_ms is rejected instead: ignoring it would make a temporary override permanent.
 var overrideFields = []string{
 	"key", "network", "limits", "plan", "starts_on", "from_file", "action", "reason", "ttl", "until", "then", "merge",
-	"expires_in_ms", "author", "at", "revision", "replaced", "dropped",
+	"expires_in_ms", "author", "at", "revision", "replaced", "kind",
 }
 
-// OverridesOf parses the overrides of the policy that it returns, which may be nil. It is called only for a limit with
-// rate 0: that means deny, unless the limit inherits credits or has overage.
+// OverridesOf parses the overrides of the policy that it returns, which may be nil. It is called only for an override
+// with limits, which inherit their names and algorithms.
 type OverridesOf func() *api.Policy
 
 func (of OverridesOf) get() *api.Policy {
@@ -41,7 +39,7 @@ func (of OverridesOf) get() *api.Policy {
 	return of()
 }
 
-// ParseOverride is [OverridesOf.Parse] for a policy without credits.
+// ParseOverride is [OverridesOf.Parse] for an unknown policy.
 func ParseOverride(doc []byte) (api.Override, []api.FieldError) { return OverridesOf(nil).Parse(doc) }
 
 // Parse reads one override in YAML or JSON. It returns the normalized override,
@@ -110,12 +108,7 @@ func (c *checker) readOverride(n *yaml.Node) (o api.Override) {
 		return o
 	}
 	o.Key, o.Network = c.readOverrideID(n, fields)
-	if v := fields["merge"]; v != nil {
-		o.Merge = c.readBool(v, "merge")
-	}
-	if o.Merge {
-		o.LimitFields = c.readMerge(n, fields)
-	} else if _, ok := fields["plan"]; ok {
+	if _, ok := fields["plan"]; ok {
 		c.readAssignment(fields, &o)
 	} else {
 		o.Limits, o.Action = c.readOverrideEffect(n, fields, o.ID())
@@ -137,7 +130,7 @@ func (c *checker) readOverride(n *yaml.Node) (o api.Override) {
 	if v := fields["then"]; v != nil && findField(v, "revision") == nil { // otherwise, it is from a response
 		o.Then = c.readThen(v, fields)
 	}
-	if v := fields["from_file"]; v != nil && !o.Merge {
+	if v := fields["from_file"]; v != nil {
 		o.FromFile = c.readBool(v, "from_file") && (policy.IsPlanOrBan(&o) || !o.IsTemporary())
 	}
 	if v := fields["expires_in_ms"]; v != nil {
@@ -201,77 +194,8 @@ func (c *checker) readOverrideEffect(n *yaml.Node, fields fieldMap, id api.Overr
 		}
 		return nil, action
 	}
-	if list == nil || list.Kind != yaml.SequenceNode {
-		return c.readRequiredLimits(n, "", fields), ""
+	if list == nil || list.Kind != yaml.SequenceNode || len(list.Content) == 0 || len(list.Content) > policy.MaxLimits {
+		return c.readRequiredLimits(n, "", fields), "" // it says what is wrong
 	}
-	c.creditHeir = c.findCreditHeir(list)
-	c.rateAdvice = ". To allow nothing, use the action deny (in Go: api.ActionDeny, because Go omits a Rate of 0)"
-	defer func() { c.rateAdvice = "" }()
-	deniesAll := func(limit *yaml.Node) bool { return limit != c.creditHeir && hasZeroRate(limit) }
-	if !slices.ContainsFunc(list.Content, deniesAll) {
-		return c.readRequiredLimits(n, "", fields), ""
-	}
-	for i, v := range list.Content { // none of them is stored, but a mistake may mean that the 0 is one, too
-		if at := fmt.Sprintf("limits[%d]", i); deniesAll(v) {
-			c.readMapping(v, at, "{rate: 0}", limitFields)
-		} else {
-			c.readLimit(v, at)
-		}
-	}
-	switch {
-	case !slices.ContainsFunc(list.Content, func(limit *yaml.Node) bool { return !deniesAll(limit) }):
-	case c.acceptsZeroed:
-		c.zeroed = append(c.zeroed, id)
-	default:
-		c.errorf(list, "limits", "%s", ZeroedAdvice)
-	}
-	return nil, api.ActionDeny
-}
-
-// ZeroedAdvice explains why an override can't have the rate 0 in only some of its limits.
-const ZeroedAdvice = "the rate 0 in an override would deny every take, whatever its other limits say; " +
-	"to close one limit, give it the rate 0 in a plan, and to deny all takes, use the action deny"
-
-// findCreditHeir returns the limit of an override that has no allowance because it relies on credits, or nil.
-func (c *checker) findCreditHeir(list *yaml.Node) *yaml.Node {
-	lacksRate := func(n *yaml.Node) bool { // JSON omits a rate of 0
-		return hasZeroRate(n) || findField(n, "rate") == nil && findField(n, "max") == nil
-	}
-	if !slices.ContainsFunc(list.Content, lacksRate) {
-		return nil
-	}
-	limits := new(checker).readLimits(list, "limits", false) // the caller reports the errors
-	for i, l := range limits {
-		if l.Credits {
-			return list.Content[i]
-		}
-	}
-	p := c.policy.get()
-	for i := 0; p != nil && i < len(limits); i++ {
-		n := list.Content[i]
-		// With the name alone, the author has forgotten the algorithm. That must be an error, not a denial.
-		isNamed := func(l api.Limit) bool { return l.Credits && l.Name == limits[i].Name && findField(n, "name") != nil }
-		if lacksRate(n) && (i == policy.CreditHeir(p, limits) || slices.ContainsFunc(p.Limits, isNamed)) {
-			return n
-		}
-	}
-	return nil
-}
-
-var zeroRate = regexp.MustCompile(`^0+(\.0+)?$`)
-
-// hasZeroRate reports whether a limit has rate 0, and neither has overage nor is just being tried.
-func hasZeroRate(limit *yaml.Node) bool {
-	zero := false
-	for i := 0; limit.Kind == yaml.MappingNode && i+1 < len(limit.Content); i += 2 {
-		switch name, value := limit.Content[i].Value, limit.Content[i+1].Value; {
-		case name == "rate":
-			zero = zeroRate.MatchString(value)
-		case name == "enforcement" && value != api.EnforcementEnforce:
-			return false
-		case name == "overage" && new(checker).readBool(limit.Content[i+1], ""):
-			return false
-		}
-	}
-	return zero
+	return c.readChanges(list, id), ""
 }

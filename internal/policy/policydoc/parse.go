@@ -73,13 +73,12 @@ type Doc struct {
 	// about overrides.
 	Overrides    []api.Override
 	HasOverrides bool
-	Zeroed       []api.OverrideID // the denies among them that [ZeroedAdvice] describes
 }
 
 // ParseAll reads a file of policies, separated by "---". It returns all policies or all
 // errors, up to the first syntax error.
 func ParseAll(file []byte) ([]Doc, []api.FieldError) {
-	c := checker{acceptsZeroed: true}
+	var c checker
 	var docs []Doc
 	c.longList = c.longOverrides(&docs)
 	c.readFile(file, "name", func(n *yaml.Node) string {
@@ -181,7 +180,6 @@ func (c *checker) readPolicy(n *yaml.Node, name string, known []string) Doc {
 	d := Doc{Policy: p, Line: n.Line, Revision: revision}
 	if v := fields["overrides"]; v != nil {
 		d.Overrides, d.HasOverrides = c.readPermanentOverrides(v), true
-		d.Zeroed, c.zeroed = c.zeroed, nil
 	}
 	return d
 }

@@ -9,6 +9,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/text/yamltext"
 )
@@ -45,7 +46,6 @@ func (c *checker) longOverrides(docs *[]Doc) *yamltext.LongList {
 		d := &(*docs)[docCount-1]
 		first, next = next, next+len(n.Content)
 		d.Overrides = c.appendPermanent(d.Overrides, n, first, lines)
-		d.Zeroed, c.zeroed = append(d.Zeroed, c.zeroed...), nil
 	}
 	return &yamltext.LongList{Field: "overrides", Check: c.asCheck(read), Advice: "If one policy has that many " +
 		`overrides, list them in YAML with a line that begins with "- " for each, ` +
@@ -64,12 +64,9 @@ func (c *checker) appendPermanent(list []api.Override, n *yaml.Node, offset int,
 		if len(c.errs) == before {
 			o := &list[len(list)-1]
 			if p := c.policy.get(); p != nil {
-				if problem := policy.CheckOverrideFits(p, o); problem != nil {
+				if problem := policy.CheckOverrideFits(p, o, header.Newest); problem != nil {
 					c.addProblem(item, "", problem)
 				}
-			}
-			if o.Merge {
-				c.errorf(item, "merge", "an override in a policy file must be complete; remove this and list all limits")
 			}
 			o.FromFile = true
 			id := o.ID()

@@ -199,6 +199,14 @@ const (
 	LimitsInHistory Rule = 10
 )
 
+// Format 11.
+const (
+	// Terms: a plan, a trial, a contract, boosts and actions are separate layers, and a removal can name one of them.
+	Terms Rule = 11
+	// NamedTags: the key {acme} counts as named, like [NamedKeys], if the pattern {acme}* has limits or a plan.
+	NamedTags Rule = 11
+)
+
 // In reports whether a format has the rule.
 func (r Rule) In(format uint8) bool { return format >= uint8(r) }
 

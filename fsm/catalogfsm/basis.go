@@ -1,0 +1,224 @@
+package catalogfsm
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+	"unique"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire/formats"
+)
+
+// A key's limits start from the narrowest of its targets that has a plan or a trial, or else from the policy. The changes
+// of that target and of each narrower one then apply, contract first. The narrowest target with more than boosts decides
+// between allow, deny and limits, except that a boost applies under a wider allow.
+
+// basis is all that a key's limits depend on. Keys with the same basis share a limit set.
+type basis struct {
+	base    terms // the plan, trial or list to start from; the zero value for the policy
+	beneath terms // the plan or list that base covers or precedes, if any
+	changes changeList
+
+	isTrial       bool // base covers a plan, to which contracts refer
+	isProvisional bool // the billing day of base can't begin a new period; see [override.isSubscription]
+	isNamed       bool // see [Policy.names]
+}
+
+// changeList has contracts and boosts in the order in which they apply. The zero value is empty. Like [terms], equal
+// lists are the same value.
+type changeList struct {
+	first terms
+	rest  unique.Handle[changeList]
+}
+
+func (l changeList) withFirst(change terms) changeList {
+	if l == (changeList{}) {
+		return changeList{first: change}
+	}
+	return changeList{change, unique.Make(l)}
+}
+
+func (l changeList) all() iter.Seq[terms] {
+	return func(yield func(terms) bool) {
+		for l != (changeList{}) && yield(l.first) && l.rest != (unique.Handle[changeList]{}) {
+			l = l.rest.Value()
+		}
+	}
+}
+
+// reading is what the layers of a key's targets add up to.
+type reading struct {
+	basis
+	action           string // allow or deny, if one decides
+	hasTemporaryBase bool
+
+	// The first end among the layers, or 0.
+	until   int64  // time of day
+	expires uint64 // cluster time
+
+	isDecided bool // action is final
+	hasBase   bool // wider targets don't matter
+}
+
+// read returns the reading of a key as it will be after a time of day, or as it is now for 0.
+func (p *Policy) read(key string, until int64) (r reading) {
+	for stack := range p.overrides.matching(key, nil) {
+		if until != 0 {
+			stack = stack.after(p.wholeDoc(), func(layer *override) bool { return layer.until != 0 && layer.until <= until })
+		}
+		p.addStack(&r, key, stack)
+		if r.hasBase {
+			break
+		}
+	}
+	return r
+}
+
+// addStack adds the layers of the next wider target to r. stack may be nil.
+func (p *Policy) addStack(r *reading, key string, stack *override) {
+	var replacement *override
+	for layer := range stack.layers() {
+		r.until, r.expires = earlier(r.until, layer.until), earlier(r.expires, layer.expires)
+		switch rank := layer.rank(); {
+		case rank == actionRank:
+			isLifted := layer.action() == api.ActionAllow && r.changes != (changeList{}) // by a narrower boost
+			if !r.isDecided && !isLifted {
+				r.action = layer.action()
+			}
+			r.isDecided = true
+			if p.replacesTerms(layer) {
+				replacement = layer
+			}
+			continue
+		case rank == boostRank:
+			r.changes = r.changes.withFirst(layer.terms)
+		case rank == contractRank:
+			r.changes, r.isDecided = r.changes.withFirst(layer.terms), true
+		case !r.hasBase:
+			r.base, r.hasBase = layer.terms, true
+			r.isTrial = rank == trialRank
+			r.hasTemporaryBase = layer.expires != 0
+			r.isProvisional = layer.expires != 0 && !layer.isSubscription
+		case r.beneath == (terms{}):
+			r.beneath = layer.terms
+		}
+		r.isNamed = r.isNamed || p.names(layer, key)
+	}
+	switch {
+	case r.hasBase || stack == nil:
+	case replacement != nil:
+		r.base, r.hasBase = replacement.terms, true
+	case !formats.Layers.In(p.format): // a temporary action hides wider targets
+		r.hasBase = true
+	}
+}
+
+// replacesTerms reports whether an action stands in for a plan, with the policy's limits. Before format 11, each permanent
+// one did. Now it does only if it has kept the billing day of the plan that it erased.
+func (p *Policy) replacesTerms(action *override) bool {
+	return action.expires == 0 && (!formats.Terms.In(p.format) || action.assignment().StartsOn != 0)
+}
+
+// names reports whether a layer is for exactly this key, which exempts the key from max_keys. A tag's pattern names the
+// key that has the customer's bill.
+func (p *Policy) names(layer *override, key string) bool {
+	switch layer.kind() {
+	case exactKey:
+		return formats.NamedKeys.In(p.format)
+	case keyPattern:
+		return formats.NamedTags.In(p.format) && layer.prefix() == key && key == "{"+api.Tag(key)+"}"
+	}
+	return false
+}
+
+// limitsOf returns the limits of a basis, without what they inherit from the policy. Unless it is nil, step is called with
+// each of the basis's terms and the limits before and after them.
+func (p *Policy) limitsOf(b basis, step func(t terms, before, after []api.Limit)) []api.Limit {
+	if step == nil {
+		step = func(terms, []api.Limit, []api.Limit) {}
+	}
+	limits := p.baseLimits(b.base, b.beneath)
+	step(b.base, p.Doc.Limits, limits)
+	for t := range b.changes.all() {
+		change := t.expand()
+		var bound policy.Bound
+		if change.Kind == api.KindBoost {
+			bound = policy.AsBoost(p.cutsOf(change))
+		} else if b.isTrial {
+			bound = policy.UnderTrial(p.baseLimits(b.beneath, terms{}), change.Limits)
+		}
+		before := limits
+		limits = policy.Apply(p.wholeDoc(), limits, change.Limits, bound)
+		step(t, before, limits)
+	}
+	return limits
+}
+
+// baseLimits returns the limits of a plan or a list, or the policy's for anything else.
+//
+// A list from before format 11 replaces the limits that the policy had then. It gets those that were added later, with the
+// numbers of the plan beneath it.
+func (p *Policy) baseLimits(base, beneath terms) []api.Limit {
+	doc := base.documentIfAny()
+	if doc.Plan != "" {
+		doc.StartsOn = cmp.Or(doc.StartsOn, beneath.documentIfAny().StartsOn)
+		return policy.LimitsOf(p.wholeDoc(), &doc)
+	}
+	if doc.Limits == nil {
+		return policy.StartingOn(doc.StartsOn, p.Doc.Limits)
+	}
+	if p.oldNames == nil {
+		return doc.Limits
+	}
+	for _, l := range policy.StartingOn(policy.BillingDay(&doc), p.baseLimits(beneath, terms{})) {
+		isListed := slices.ContainsFunc(doc.Limits, func(own api.Limit) bool { return own.Name == l.Name })
+		if !isListed && !slices.Contains(p.oldNames, l.Name) && len(doc.Limits) < policy.MaxLimits {
+			doc.Limits = append(doc.Limits, l)
+		}
+	}
+	return doc.Limits
+}
+
+// wholeDoc returns the document that has the plans, which an anonymous part lacks.
+func (p *Policy) wholeDoc() *api.Policy { return cmp.Or(p.whole, &p.Doc) }
+
+// cutsOf returns the cuts of a boost that apply to p, which may be an anonymous part.
+func (p *Policy) cutsOf(boost storedTerms) (list []policy.Numbers) {
+	part := 0
+	if p.whole != nil {
+		part = 1
+	}
+	for _, c := range boost.Cuts {
+		list = append(list, c[part])
+	}
+	return list
+}
+
+// documentIfAny is like [terms.document], but accepts the zero value.
+func (t terms) documentIfAny() api.Override {
+	if t == (terms{}) {
+		return api.Override{}
+	}
+	return t.document()
+}
+
+// matching iterates over the stacks that match a key, the narrowest first. accepts is as for [overrideTable.matchIf].
+func (t *overrideTable) matching(key string, accepts func(*override) bool) iter.Seq[*override] {
+	return func(yield func(*override) bool) {
+		seen := make([]*override, 0, 4) // few keys have more, so it stays on the stack
+		isNew := func(o *override) bool { return !slices.Contains(seen, o) && (accepts == nil || accepts(o)) }
+		for o := t.matchIf(key, accepts); o != nil && yield(o); o = t.matchIf(key, isNew) {
+			seen = append(seen, o)
+		}
+	}
+}
+
+// covering iterates over the stacks that match all keys of a target, starting with its own.
+func (t *overrideTable) covering(id api.OverrideID) iter.Seq[*override] {
+	own := override{sortKey: sortKeyOf(id)}
+	return t.matching(cmp.Or(id.Network, own.prefix()), func(wider *override) bool {
+		return own.kind() == exactKey || wider.kind() == own.kind() || wider.sortKey == "*"
+	})
+}

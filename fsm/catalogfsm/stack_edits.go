@@ -1,0 +1,290 @@
+package catalogfsm
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policy/describe"
+)
+
+// These are the rules of format 11 for everything but bans. A write sets one kind of layer:
+//
+//	write                  effect                            also ends
+//	another plan           sets the plan                     contract, trial, successor, allow, deny
+//	the same plan          keeps the plan                    trial, successor, allow, deny
+//	an empty plan          cancels                           every other layer
+//	a plan with then       as the first two, with successor  see [override.after]
+//	a temporary plan       replaces the trial                allow, deny
+//	limits                 adds them to the contract         allow, deny
+//	temporary limits       replaces those limits' boosts     nothing
+//	an action              covers the other layers           see [draft.putAction]
+//	an entry of a file     sets exactly that layer           what else a file has set
+
+// draft is the stack of one target during an edit.
+type draft struct {
+	policy *Policy
+	id     api.OverrideID
+	layers []*override // their links don't count
+}
+
+func (p *Policy) draftOf(id api.OverrideID) *draft {
+	return &draft{p, id, slices.Collect(p.overrides.get(id).withKinds(p.format).layers())}
+}
+
+func (d *draft) drop(matches func(*override) bool) { d.layers = slices.DeleteFunc(d.layers, matches) }
+
+func (d *draft) dropRanks(ranks ...rank) {
+	d.drop(func(layer *override) bool { return slices.Contains(ranks, layer.rank()) })
+}
+
+// first returns the top layer with a rank, or nil.
+func (d *draft) first(r rank) *override {
+	if i := slices.IndexFunc(d.layers, func(layer *override) bool { return layer.rank() == r }); i >= 0 {
+		return d.layers[i]
+	}
+	return nil
+}
+
+// add adds a layer above the others of its rank.
+func (d *draft) add(doc api.Override, expires uint64, t storedTerms) *override {
+	o := newOverride(doc, expires)
+	o.terms = t.intern()
+	d.layers = slices.Insert(d.layers, 0, o)
+	return o
+}
+
+// editLimits replaces the limits of each layer with a rank by what edit returns for them, and drops the empty layers.
+func (d *draft) editLimits(r rank, edit func(api.Limit) (_ api.Limit, stays bool)) {
+	for i, layer := range d.layers {
+		if layer.rank() != r {
+			continue
+		}
+		old := layer.terms.expand()
+		next := old
+		next.Limits, next.Cuts = nil, nil
+		for n, l := range old.Limits {
+			if l, stays := edit(l); stays {
+				next.Limits = append(next.Limits, l)
+				next.Cuts = append(next.Cuts, old.Cuts[min(n, len(old.Cuts)):min(n+1, len(old.Cuts))]...)
+			}
+		}
+		d.layers[i] = new(*layer)
+		d.layers[i].terms = next.intern()
+	}
+	d.drop(func(layer *override) bool { return layer.rank() == r && layer.terms.expand().Limits == nil })
+}
+
+func isFromFile(layer *override) bool { return layer.terms.expand().FromFile && layer.expires == 0 }
+
+// put returns the stack that a write of doc leaves. doc has its author and its revision.
+func (p *Policy) put(doc api.Override, expires uint64) (*override, *api.Problem) {
+	d := p.draftOf(doc.ID())
+	doc.FromFile = doc.FromFile && expires == 0
+	if doc.FromFile {
+		d.drop(isFromFile)
+	}
+	switch {
+	case doc.Action != "":
+		d.putAction(doc, expires)
+	case doc.Plan != "":
+		d.putPlan(doc, expires)
+	case expires != 0:
+		d.putBoost(doc, expires)
+	default:
+		d.putContract(doc)
+	}
+	counts := map[rank]int{}
+	for _, layer := range d.layers {
+		counts[layer.rank()] += len(layer.terms.expand().Limits)
+	}
+	if max(counts[contractRank], counts[boostRank]) > policy.MaxLimits {
+		return nil, api.NewProblem(api.InvalidPolicy, "the contract or the boosts of %.140q would change more than %d "+
+			"limits; remove them first", d.id, policy.MaxLimits)
+	}
+	return stackOf(d.layers, doc.Revision), nil
+}
+
+// putAction replaces all other actions if the new one is permanent, and otherwise only a temporary one of its own sort. A
+// file's action leaves the temporary ones on top.
+func (d *draft) putAction(doc api.Override, expires uint64) {
+	if expires == 0 { // an older action may hold the billing day of the plan that it erased
+		for layer := range d.policy.overrides.get(d.id).layers() {
+			if layer.rank() == actionRank {
+				doc.StartsOn = cmp.Or(doc.StartsOn, layer.assignment().StartsOn)
+			}
+		}
+	}
+	d.drop(func(old *override) bool {
+		switch {
+		case old.rank() != actionRank:
+			return false
+		case expires != 0:
+			return old.expires != 0 && old.action() == doc.Action
+		}
+		return old.expires == 0 || !doc.FromFile
+	})
+	d.add(doc, expires, storedTermsOf(&doc))
+	if expires == 0 {
+		d.layers = append(d.layers[1:], d.layers[0])
+	}
+}
+
+func (d *draft) putPlan(doc api.Override, expires uint64) {
+	p, namesDay := d.policy, doc.StartsOn != 0
+	keepBillingDay(&doc, p.billingDay(d.id))
+	isTrial := expires != 0 && doc.Then == nil
+	switch isEmpty := len(p.Doc.Plans[doc.Plan]) == 0; {
+	case doc.FromFile:
+		d.dropRanks(planRank)
+	case isTrial:
+		d.dropRanks(actionRank, trialRank)
+	case isEmpty && expires == 0:
+		d.layers = nil
+	case d.first(planRank).assignment().Plan == doc.Plan:
+		d.dropRanks(actionRank, trialRank, planRank)
+	default:
+		d.dropRanks(actionRank, trialRank, contractRank, planRank)
+	}
+	if !isTrial && (namesDay || doc.Then != nil && doc.Then.StartsOn != 0) { // or the contract's day would hide the new one
+		d.editLimits(contractRank, func(l api.Limit) (api.Limit, bool) {
+			l.StartsOn = 0
+			return l, l != api.Limit{Name: l.Name}
+		})
+	}
+	if then := doc.Then; then != nil {
+		if then.StartsOn != 0 && doc.StartsOn == 0 { // or it would get the day of its successor
+			doc.StartsOn = max(1, policy.BillingDay(&api.Override{Limits: p.Doc.Limits}))
+		}
+		next := *then
+		next.Key, next.Network, next.StartsOn = doc.Key, doc.Network, cmp.Or(then.StartsOn, doc.StartsOn)
+		next.Author, next.At, next.Revision = doc.Author, doc.At, doc.Revision
+		d.add(next, 0, storedTermsOf(&next))
+	}
+	t := storedTermsOf(&doc)
+	if isTrial {
+		t.Kind = api.KindTrial
+	} else if expires != 0 {
+		t.Kind = api.KindPlan
+	}
+	d.add(doc, expires, t).isSubscription = doc.Until != "" || doc.Then != nil
+}
+
+func (d *draft) putContract(doc api.Override) {
+	t := storedTermsOf(&doc)
+	t.Kind = api.KindContract
+	if doc.FromFile {
+		d.drop(func(layer *override) bool { return layer.layerKind() == api.KindContract })
+		d.add(doc, 0, t)
+		return
+	}
+	if old := d.first(contractRank); old != nil {
+		t.Limits = old.terms.expand().Limits
+		for _, change := range doc.Limits {
+			if i := slices.IndexFunc(t.Limits, isNamed(change.Name)); i >= 0 {
+				t.Limits[i] = policy.Overlay(t.Limits[i], change)
+			} else {
+				t.Limits = append(t.Limits, change)
+			}
+		}
+	}
+	d.dropRanks(actionRank, contractRank)
+	d.add(doc, 0, t)
+}
+
+func isNamed(name string) func(api.Limit) bool {
+	return func(l api.Limit) bool { return l.Name == name }
+}
+
+// putBoost compares the new numbers with those that the target's keys have without the boosts that it replaces.
+func (d *draft) putBoost(doc api.Override, expires uint64) {
+	d.editLimits(boostRank, func(l api.Limit) (api.Limit, bool) { return l, !slices.ContainsFunc(doc.Limits, isNamed(l.Name)) })
+	var r reading
+	d.policy.addStack(&r, "", stackOf(d.layers, 0))
+	for wider := range d.policy.overrides.covering(d.id) {
+		if !r.hasBase && wider.sortKey != sortKeyOf(d.id) {
+			d.policy.addStack(&r, "", wider)
+		}
+	}
+	t := storedTermsOf(&doc)
+	t.Kind, t.Cuts = api.KindBoost, make([]cuts, len(doc.Limits))
+	for n, part := range [...]*Policy{d.policy, cmp.Or(d.policy.anonymous, d.policy)} {
+		for i, numbers := range policy.Cuts(&d.policy.Doc, part.limitsOf(r.basis, nil), doc.Limits) {
+			t.Cuts[i][n] = numbers
+		}
+	}
+	d.add(doc, expires, t)
+}
+
+// remove returns the stack that a removal leaves, and whether it has found anything.
+func (p *Policy) remove(id api.OverrideID, revision uint64) (rest *override, found bool, _ *api.Problem) {
+	d := p.draftOf(id.Target())
+	before := len(d.layers)
+	switch {
+	case before == 0:
+	case id.Kind == api.KindPlan:
+		d.layers = nil
+	case id.Kind == api.KindFile:
+		d.drop(isFromFile)
+	case id.Kind != "":
+		d.drop(func(layer *override) bool { return layer.layerKind() == id.Kind })
+	case id.Action != "":
+		d.drop(func(layer *override) bool { return layer.action() == id.Action })
+	case d.layers[0].isTemporaryAction():
+		d.layers = d.layers[1:]
+	case len(d.items()) > 1:
+		return nil, false, api.NewProblem(api.Conflict, "nothing was removed, because %.140q has %s; name what to remove "+
+			"with kind or action (--kind, --action). The kind plan removes all of them", d.id, describe.And(d.items()))
+	default:
+		d.layers = nil
+	}
+	return stackOf(d.layers, revision), len(d.layers) < before, nil
+}
+
+// items describes what an unnamed removal could mean. All boosts count as one.
+func (d *draft) items() (list []string) {
+	for _, layer := range d.layers {
+		switch kind, plan := layer.layerKind(), layer.assignment().Plan; kind {
+		case api.KindAction:
+			list = append(list, "the action "+layer.action())
+		case api.KindPlan:
+			list = append(list, "the plan "+plan)
+		case api.KindTrial:
+			list = append(list, "a trial of "+plan)
+		default:
+			if !slices.Contains(list, "a "+kind) {
+				list = append(list, "a "+kind)
+			}
+		}
+	}
+	return list
+}
+
+// endedBy returns what the next stack of its target has lost of o. Of a contract or a boost, that is only the limits whose
+// values it no longer has. o may be nil.
+func (o *override) endedBy(next *override, now uint64) (lost []api.Override) {
+	for old := range o.layers() {
+		doc := old.toAPI(now)
+		doc.Then = nil
+		isLost := true
+		for layer := range next.layers() {
+			kept := layer.terms.expand()
+			isComparable := layer.rank() == old.rank() || doc.Plan != "" && kept.Plan != ""
+			if !isComparable || old.outlasts(layer) {
+				continue
+			}
+			doc.Limits = slices.DeleteFunc(doc.Limits, func(l api.Limit) bool {
+				i := slices.IndexFunc(kept.Limits, isNamed(l.Name))
+				return i >= 0 && (kept.Limits[i] == l || policy.Overlay(kept.Limits[i], l) == kept.Limits[i])
+			})
+			isChangeOfPlan := old.isPermanentPlan() && kept.Plan != ""
+			isSame := len(doc.Limits) == 0 && doc.Action == kept.Action && doc.Plan == kept.Plan
+			isLost = isLost && !isSame && !isChangeOfPlan
+		}
+		if isLost {
+			lost = append(lost, doc)
+		}
+	}
+	return lost
+}

@@ -1,0 +1,188 @@
+package hazards
+
+import (
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policy/describe"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
+	"github.com/rlstore/rlstore/internal/policy/policydoc"
+	"github.com/rlstore/rlstore/internal/wire/formats"
+)
+
+// ofChanges returns the hazards of a contract or a boost.
+func ofChanges(stored Stored, o *api.Override) (list []Hazard) {
+	if len(o.Limits) == 0 {
+		return nil
+	}
+	p, id := stored.Policy, o.ID()
+	stacks, parts := stored.Covering(id), policydoc.PartsFor(p, id)
+	var current []api.Limit
+	for _, part := range parts {
+		current = append(current, overrides.Shape(p, part, stacks)...)
+	}
+	for _, change := range o.Limits {
+		i := slices.IndexFunc(current, hasName(change.Name))
+		if i < 0 {
+			list = append(list, ofAddition(parts[0], o, change)...)
+		} else if !isStoredChange(stored.own(id), change) {
+			list = append(list, ofChange(stored, id, current[i], change)...)
+		}
+	}
+	return append(list, hiddenBoost(stored, o, overrides.Decider(stacks))...)
+}
+
+func hasName(name string) func(api.Limit) bool {
+	return func(l api.Limit) bool { return l.Name == name }
+}
+
+func isStoredChange(stack *api.Override, change api.Limit) bool {
+	return slices.ContainsFunc(overrides.Of(stack), func(o *api.Override) bool { return slices.Contains(o.Limits, change) })
+}
+
+// ofAddition returns the hazards of a change to a limit that the keys of o don't have.
+func ofAddition(part *api.Policy, o *api.Override, change api.Limit) []Hazard {
+	var names, others []string
+	for _, l := range part.Limits {
+		names = append(names, l.Name)
+		if !slices.ContainsFunc(o.Limits, hasName(l.Name)) {
+			others = append(others, l.Name)
+		}
+	}
+	switch {
+	case !policy.IsComplete(change):
+		return invalid("%s has no limit %q; use %s, or add a limit with rate and per", o.ID(), change.Name, describe.Or(names))
+	case others != nil:
+		return []Hazard{hazard("%s would get the new limit %q in addition to %s; to change a limit, use its name, and to "+
+			"add one, list the others too", o.ID(), change.Name, describe.And(others))}
+	}
+	return nil
+}
+
+// ofChange returns the hazards of a change to a limit that the keys of an id have.
+func ofChange(stored Stored, id api.OverrideID, old, change api.Limit) []Hazard {
+	next, isValid := policy.Changed(old, change)
+	isIgnored := func(written, result int64) bool { return written != 0 && result == 0 }
+	losesNumber := isIgnored(change.Rate, next.Rate) || isIgnored(change.Burst, next.Burst) || isIgnored(change.Max, next.Max)
+	omitsOverage := change.Per != 0 && !change.Overage && !change.States("overage")
+	switch {
+	case !isValid || losesNumber:
+		return invalid("the change doesn't fit this limit of %s: %s; use that algorithm's fields, or write the whole limit",
+			id, describe.Limits([]api.Limit{old}))
+	case isBilled(old) && (next.Algorithm != old.Algorithm || next.Per != old.Per):
+		return []Hazard{hazard("%s would lose its billed quota (%s), because the change has another period or algorithm; "+
+			"omit both, or add a limit with another name", id, describe.Limits([]api.Limit{old}))}
+	case old.Overage && omitsOverage && formats.Terms.In(stored.Format):
+		return []Hazard{hazard("limit %q of %s has overage, which it would keep, so the new rate wouldn't stop the key; "+
+			"add overage: true or overage: false", old.Name, id)}
+	}
+	return nil
+}
+
+func invalid(format string, args ...any) []Hazard {
+	h := hazard(format, args...)
+	h.IsInvalid = true
+	return []Hazard{h}
+}
+
+// hiddenBoost finds the allow or deny under which a boost would have no effect. decider may be nil.
+func hiddenBoost(stored Stored, o, decider *api.Override) []Hazard {
+	if decider == nil || !overrides.IsTemporary(o) || !formats.Terms.In(stored.Format) {
+		return nil
+	}
+	hides := decider.Action == api.ActionDeny || decider.Action == api.ActionAllow && decider.ID() == o.ID()
+	if !hides {
+		return nil
+	}
+	removal := decider.ID()
+	removal.Action = decider.Action
+	return []Hazard{hazard("the boost would have no effect while %s has the action %s; to remove that first, run: %s",
+		decider.ID(), describe.Layer(decider), describe.RemoveCommand(stored.Policy.Name, removal))}
+}
+
+// ofTwins finds the writes that would give both {acme} and {acme}* a plan or a contract. The first would then hide the
+// second, and the customer's billing events would reach only some of its keys.
+func ofTwins(stored Stored, put []api.Override, removed []api.OverrideID) (list []Hazard) {
+	if !formats.Terms.In(stored.Format) {
+		return nil
+	}
+	termsOf := func(stack *api.Override) *api.Override { return overrides.Find(stack, api.KindContract, api.KindPlan) }
+	written := map[api.OverrideID]*api.Override{}
+	for i := range put {
+		id := put[i].ID()
+		twin, hasTwin := overrides.Twin(id)
+		if !hasTwin || termsOf(&put[i]) == nil || termsOf(stored.own(id)) != nil {
+			continue
+		}
+		written[id] = &put[i]
+		other := termsOf(stored.own(twin))
+		if other == nil || slices.ContainsFunc(removed, func(r api.OverrideID) bool { return r.Target() == twin }) {
+			other = written[twin]
+		}
+		if other != nil {
+			list = append(list, hazard("%s already has %s, so the key and the pattern of this customer would have different "+
+				"terms; write to %[1]s instead, or remove that first", twin, describe.Effect(other)))
+		}
+	}
+	return list
+}
+
+// ofContracts finds the contracts that a policy edit would leave with a missing or an incomparable limit.
+func ofContracts(stored Stored, next *api.Policy) (list []Hazard) {
+	var altered []string
+	for a, b := stored.Policy, next; a != nil; a, b = policy.AnonymousPart(a), anonymousOrOwn(b) {
+		for _, l := range a.Limits {
+			continues := func(n api.Limit) bool { return n.Name == l.Name && n.Per == l.Per && n.Algorithm == l.Algorithm }
+			if !slices.ContainsFunc(b.Limits, continues) && !slices.Contains(altered, l.Name) {
+				altered = append(altered, l.Name)
+			}
+		}
+	}
+	if altered == nil || !formats.Terms.In(stored.Format) {
+		return nil
+	}
+	holders := make([]tally, len(altered))
+	for stack := range stored.Overrides {
+		for i, name := range altered {
+			namesIt := func(o *api.Override) bool {
+				return policy.KindOf(o) == api.KindContract && slices.ContainsFunc(o.Limits, hasName(name))
+			}
+			if slices.ContainsFunc(overrides.Of(&stack), namesIt) {
+				holders[i].add(stack.ID())
+			}
+		}
+	}
+	for i, name := range altered {
+		if holders[i].count > 0 {
+			list = append(list, hazard("the edit removes limit %q of policy %s, or changes its name, period or algorithm, but "+
+				"a contract names it, in %s; force the edit, and then replace those contracts", name, next.Name, &holders[i]))
+		}
+	}
+	return list
+}
+
+// anonymousOrOwn returns the policy that anonymous takes use.
+func anonymousOrOwn(p *api.Policy) *api.Policy {
+	if part := policy.AnonymousPart(p); part != nil {
+		return part
+	}
+	return p
+}
+
+// plansWithoutOverage finds the plans that would stop at their quota while keys without a plan are served beyond theirs.
+func plansWithoutOverage(old, next *api.Policy) (list []Hazard) {
+	for i, l := range next.Limits {
+		hadOverage := slices.ContainsFunc(old.Limits, func(o api.Limit) bool { return o.Name == l.Name && o.Overage })
+		if !l.Overage || hadOverage {
+			continue
+		}
+		hasOverage := func(plan string) bool { return policy.PlanLimits(next, plan)[i].Overage }
+		if plans := slices.DeleteFunc(policy.PlanNames(next), hasOverage); len(plans) > 0 {
+			list = append(list, hazard("plans don't inherit overage, so in policy %s, keys without a plan would be served "+
+				"beyond limit %q, while keys on %s would stop at their quota; put overage: true into the plans that should "+
+				"have it", next.Name, l.Name, describe.And(plans)))
+		}
+	}
+	return list
+}

@@ -1,0 +1,166 @@
+package policydoc
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policy/describe"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// likeAnonymous matches *, prefixes such as "ip:", and keys or patterns with a part of an address.
+var likeAnonymous = regexp.MustCompile(
+	`^\*$|^(ip|anon|anonymous)[:_/-]|(^|[:/}])\d{1,3}\.[\d.]*(\*|$|/)|::/64$|^[23][\da-f]{3}:[\da-f]+:`)
+
+// MayBeAnonymous reports whether p has other limits for anonymous callers, and an id looks like theirs.
+func MayBeAnonymous(p *api.Policy, id api.OverrideID) bool {
+	_, isAddress := policy.NetworkOfKey(id.Key + id.Network)
+	return p.Anonymous != nil && (isAddress || likeAnonymous.MatchString(id.Key))
+}
+
+// PartsFor returns p and its anonymous part, if it has one. The part that the keys of an id probably use comes first.
+func PartsFor(p *api.Policy, id api.OverrideID) []*api.Policy {
+	switch anonymous := policy.AnonymousPart(p); {
+	case anonymous == nil:
+		return []*api.Policy{p}
+	case id.Key != "*" && MayBeAnonymous(p, id):
+		return []*api.Policy{anonymous, p}
+	default:
+		return []*api.Policy{p, anonymous}
+	}
+}
+
+// readChanges reads the limits of a contract or a boost. Each has only the fields that the document sets, plus its name.
+// With per or max, it also has its algorithm.
+func (c *checker) readChanges(list *yaml.Node, id api.OverrideID) (changes []api.Limit) {
+	parts := PartsFor(cmp.Or(c.policy.get(), new(api.Policy)), id)
+	for i, n := range list.Content {
+		at, before := fmt.Sprintf("limits[%d]", i), len(c.errs)
+		for _, name := range c.namesOfChange(n, at, parts, i, len(list.Content)) {
+			if len(c.errs) > before {
+				break
+			}
+			change := c.readChange(n, at, name, parts)
+			if slices.ContainsFunc(changes, func(l api.Limit) bool { return l.Name == name }) {
+				c.errorf(n, at+".name", "duplicate name %s; change each limit once", quote(name))
+			}
+			changes = append(changes, change)
+		}
+	}
+	return changes
+}
+
+// namesOfChange returns the limits that the ith of count changes is for. Several unnamed changes get their names from
+// their positions, like a policy's limits. A single one means the only limit of each part.
+func (c *checker) namesOfChange(n *yaml.Node, path string, parts []*api.Policy, i, count int) (names []string) {
+	if field := findField(n, "name"); field != nil {
+		return []string{n.Content[slices.Index(n.Content, field)+1].Value}
+	}
+	if count > 1 {
+		return []string{fmt.Sprint(limitPrefix, i+1)}
+	}
+	if limits := parts[0].Limits; len(limits) != 1 {
+		for _, l := range limits {
+			names = append(names, l.Name)
+		}
+		if names != nil && !slices.Contains(names, soleLimit) && n.Kind == yaml.MappingNode {
+			c.errorf(n, path+".name", "missing; say which limit changes: %s", describe.Or(names))
+		}
+		return []string{soleLimit}
+	}
+	for _, part := range parts {
+		if len(part.Limits) == 1 && !slices.Contains(names, part.Limits[0].Name) {
+			names = append(names, part.Limits[0].Name)
+		}
+	}
+	return names
+}
+
+// readChange reads a change to the limit with a name.
+func (c *checker) readChange(n *yaml.Node, path, name string, parts []*api.Policy) api.Limit {
+	has := func(field string) bool { return findField(n, field) != nil }
+	base := guessLimit(has)
+	for _, part := range slices.Backward(parts) {
+		if i := slices.IndexFunc(part.Limits, func(l api.Limit) bool { return l.Name == name }); i >= 0 {
+			base = part.Limits[i]
+		}
+	}
+	if has("per") && wire.TraitsOf(base).Permits {
+		base = guessLimit(has)
+	}
+	before := len(c.errs)
+	l := c.readLimit(n, path, &base)
+	if strings.HasPrefix(name, poolName) {
+		c.errorf(n, path+".name", "invalid name %s: an override can't change a pool's limits, "+
+			"and other names must not start with 'pool'", quote(name))
+	}
+	if l.Overage {
+		c.checkOverage(findField(n, "overage"), path+".overage", l, false)
+	}
+	if l.Credits {
+		c.checkCredits(findField(n, "credits"), path+".credits", l, nil)
+	}
+	omitsZero := has("per") && (base.Credits || l.Credits) // as JSON does in a limit with only credits
+	l.Name, l.Stated = name, policy.StatedFields(l, has("rate") || omitsZero, has("overage"))
+	if has("enforcement") {
+		l.Enforcement = cmp.Or(l.Enforcement, api.EnforcementEnforce)
+	}
+	if !has("per") {
+		l.Per = 0
+	}
+	if !has("algorithm") && !has("per") && !has("max") {
+		l.Algorithm = ""
+	}
+	if len(c.errs) == before && l == (api.Limit{Name: name}) {
+		c.errorf(n, path, "this changes nothing; add a field, as in {name: %s, rate: 500}", name)
+	}
+	return l
+}
+
+// guessLimit returns a limit that can have some fields, to check the values of a change that names no limit of its policy.
+// It may add a limit, or change one that the key's contract has added.
+func guessLimit(has func(field string) bool) api.Limit {
+	switch {
+	case has("per"):
+	case has("max"):
+		return api.Limit{Algorithm: api.AlgorithmConcurrency}
+	case has("keep"), has("starts_on"), has("overage"):
+		return api.Limit{Algorithm: api.AlgorithmFixedWindow, Per: api.Month}
+	}
+	return api.Limit{Algorithm: api.AlgorithmTokenBucket}
+}
+
+// readChangedRate is like [checker.readRate] for a change, which may omit any field and may have the rate 0.
+func (c *checker) readChangedRate(path string, fields fieldMap, l *api.Limit) {
+	traits := wire.TraitsOf(*l)
+	if v := fields["max"]; v != nil {
+		c.errorf(v, path+".max", "only concurrency limits have max; use rate and per")
+	}
+	if v := fields["rate"]; v != nil && !isZero(v) {
+		l.Rate, _ = c.readTokens(v, path+".rate")
+		if unlimited.MatchString(v.Value) {
+			c.advise("; for no limits at all, use the action allow. The rate 0 denies every take that uses the limit")
+		}
+	}
+	if v := fields["per"]; v != nil {
+		l.Per, _ = c.readPer(v, path+".per", traits.Calendar)
+		if traits.Refills {
+			l.Burst = l.Rate
+		}
+	}
+	if l.Per > 0 {
+		c.checkSpeed(fields["rate"], path+".rate", l.Rate, l.Per)
+	}
+	if v := fields["burst"]; v != nil && traits.Refills {
+		l.Burst, _ = c.readWholeNumber(v, path+".burst", api.MaxCost)
+	} else if v != nil {
+		c.errorf(v, path+".burst", "only token_bucket limits have burst; remove it, or add algorithm: token_bucket")
+	}
+}
