@@ -76,37 +76,3 @@ func checkNoLockout(req *pageRequest) error {
 	}
 	return nil
 }
-
-// explainConflict says in the form's terms why the API has rejected a merge. It returns other errors unchanged.
-func explainConflict(req *pageRequest, policy string, merge api.Override, err error) error {
-	if err == nil || api.AsProblem(err).Code != api.Conflict {
-		return err
-	}
-	x, _ := explainKey(req, policy, merge.Key)
-	if x.Override == nil {
-		return err
-	}
-	end := time.Now().UTC().Add(overrides.Left(x.Override)).Format("Jan 2, 2006")
-	conflict := func(field, format string, args ...any) error {
-		return fieldError(api.Conflict, field, "nothing was changed: "+format, args...)
-	}
-	if merge.Until != "" { // only the node can resolve it, so assume the latest end
-		merge.TTL = api.Duration(366 * 24 * time.Hour)
-	}
-	switch overrides.ObstacleTo(x.Override, &merge) {
-	case overrides.PermanentAction, overrides.TemporaryAction:
-		return conflict("override_action", "no limits apply while all takes are allowed or denied; "+
-			"remove that override first, or check Replace")
-	case overrides.TemporaryPlan:
-		return conflict("", "new limits would end the key's plan, which lasts until %s. Under Change the plan, "+
-			"choose a larger plan and keep the current end date, or add credits if the policy has them. "+
-			"To end that plan now, check Replace", end)
-	case overrides.ShorterWider, overrides.TemporaryLimits:
-		return conflict("expires", "the key's current limits end on %s; "+
-			"enter an end date before that day, or check Replace to keep these limits for longer", end)
-	case overrides.PermanentLimits:
-		return conflict("expires", "the key's custom limits wouldn't come back after the end date; "+
-			"clear the date, and change the numbers back later")
-	}
-	return err
-}

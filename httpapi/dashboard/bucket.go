@@ -9,7 +9,6 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policy/describe"
-	"github.com/rlstore/rlstore/internal/policy/overrides"
 )
 
 // bucket is the state of a key in one policy.
@@ -55,10 +54,11 @@ func newBucket(p *api.Policy, anonymous bool) *bucket {
 // shown.
 func (b *bucket) explain(req *pageRequest, key string) {
 	body := api.ExplainRequest{Policy: b.Name, Key: key, Anonymous: b.Anonymous}
-	if err := req.sendJSON(http.MethodPost, "/v1/explain", body, &b.Explanation); err != nil {
+	if err := req.sendJSON(http.MethodPost, "/v1/explain?include=kinds", body, &b.Explanation); err != nil {
 		b.Problem = api.AsProblem(err)
+	} else {
+		b.OwnLimits = b.Terms
 	}
-	b.OwnLimits = overrides.Limits(b.policy, b.part, &b.Explanation)
 	b.Limits = slices.DeleteFunc(b.Limits, func(l api.LimitState) bool { // the page says it in words
 		return api.IsStandIn(l.Name)
 	})

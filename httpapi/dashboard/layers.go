@@ -61,18 +61,15 @@ func (b *bucket) AfterRemoval() *api.Override {
 	return b.Override.Then
 }
 
-// OwnOverrides returns the layers that a permanent override of the key would replace.
-func (b *bucket) OwnOverrides() []*api.Override {
-	return overrides.Ended(b.ownStack(), &api.Override{})
-}
-
-// LostToATrial returns the layers that a temporary plan or temporary limits would replace.
-func (b *bucket) LostToATrial() []*api.Override {
-	return overrides.Ended(b.ownStack(), &api.Override{TTL: 1})
-}
-
 // HasOwnBan reports whether there is a ban of exactly this key.
 func (b *bucket) HasOwnBan() bool { return b.isOwn(b.Ban) }
 
-// Base returns the override whose limits the key has, or nil.
-func (b *bucket) Base() *api.Override { return overrides.Base(&b.Explanation) }
+// Base returns the plan or trial that the key's limits start from, or nil.
+func (b *bucket) Base() *api.Override {
+	for _, l := range b.Explanation.Layers {
+		if l.Override.Plan != "" && !l.Hidden {
+			return &l.Override
+		}
+	}
+	return nil
+}
