@@ -11,6 +11,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/policy/hazards"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/policy/policydoc"
@@ -45,7 +46,8 @@ func newRemotePolicy(ctx context.Context, c *client.Client, doc *api.Policy, sto
 		Policy:     doc,
 		Overrides:  withAction(""),
 		Exemptions: withAction(api.ActionAllow),
-		Applying:   overrides.Lookup(stored),
+		Format:     header.Newest,
+		Covering:   overrides.Lookup(stored),
 		IsUsed: func(key string) bool {
 			return slices.ContainsFunc([]string{doc.Name, api.Anonymous(doc.Name)}, func(part string) bool {
 				x, err := c.Explain(ctx, part, key, 1)
@@ -85,17 +87,7 @@ func hazardsOfFile(stored hazards.Stored, d *policydoc.Doc, put []api.Override,
 	removed []api.OverrideID) []hazards.Hazard {
 	list := hazards.OfPolicy(stored, &d.Policy)
 	stored.Policy = &d.Policy
-	list = append(list, hazards.OfOverrides(stored, put, removed)...)
-	if hasSecret(list) {
-		return list
-	}
-	for _, o := range put {
-		isNewDeny := func() bool { return cmp.Or(stored.Applying(o.ID()), new(api.Override)).Action != o.Action }
-		if slices.Contains(d.Zeroed, o.ID()) && isNewDeny() {
-			list = append(list, hazards.Hazard{Text: o.ID().String() + ": " + policydoc.ZeroedAdvice, IsInvalid: true})
-		}
-	}
-	return list
+	return append(list, hazards.OfOverrides(stored, put, removed)...)
 }
 
 // printHazards lists hazards for a command that can't know what the real cluster already has.
@@ -115,10 +107,13 @@ func checkOverrides(ctx context.Context, c *client.Client, doc *api.Policy, list
 	remote := newRemotePolicy(ctx, c, doc, stored)
 	var explainErr error
 	if len(list) <= maxSinglePuts { // stored may be incomplete
-		remote.Applying = func(id api.OverrideID) *api.Override {
+		remote.Covering = func(id api.OverrideID) []*api.Override {
 			x, err := c.Explain(ctx, doc.Name, cmp.Or(id.Key, id.Network), 1)
 			explainErr = cmp.Or(explainErr, err)
-			return overrides.Applying(&x, id)
+			if id.Action == api.ActionBan {
+				return overrides.Lookup(x.Bans)(id)
+			}
+			return overrides.Covering(&x, id)
 		}
 	}
 	refusal := hazards.Refusal(hazards.OfOverrides(remote.Stored, list, nil), false)

@@ -58,13 +58,13 @@ func lookUpNeighbors(ctx context.Context, c *client.Client, p *api.Policy,
 		before := applying(o.ID())
 		row := all.rows[i]
 		if row.stored != "" {
-			before = new(row.unpack(row.stored))
+			before = slices.Insert(before, 0, new(row.unpack(row.stored)))
 		}
 		// The first rows always stay, because the rules for a short list differ.
 		if sendsEach || i <= maxSinglePuts || banned.Covering(&o) != nil || !isRoutine(p, before, &o) {
 			list, positions = append(list, o), append(positions, i)
 			if row.stored != "" {
-				stored = append(stored, *before)
+				stored = append(stored, *before[0])
 			}
 		}
 		i++
@@ -73,18 +73,14 @@ func lookUpNeighbors(ctx context.Context, c *client.Client, p *api.Policy,
 }
 
 // isRoutine reports whether writing o causes no refusal and no warning. before applies to its keys so far, or is nil.
-func isRoutine(p *api.Policy, before, o *api.Override) bool {
+func isRoutine(p *api.Policy, before []*api.Override, o *api.Override) bool {
 	if o.Action != "" { // it may affect others
 		return false
 	}
 	stored := hazards.Empty()
-	stored.Policy, stored.Applying = p, func(api.OverrideID) *api.Override { return before }
+	stored.Policy, stored.Covering = p, overrides.Lookup(nil)
 	changes := []warnings.Change{{ID: o.ID(), New: o}}
-	if before != nil && before.ID() == o.ID() {
-		changes[0].Applies = before
-	}
-	return len(hazards.OfOverrides(stored, []api.Override{*o}, nil)) == 0 &&
-		len(warnings.Losses(p, changes)) == 0 && len(warnings.OfOverrides(p, changes)) == 0
+	return len(hazards.OfOverrides(stored, []api.Override{*o}, nil)) == 0 && len(warnings.OfOverrides(p, changes)) == 0
 }
 
 // deniesMany reports whether a change denies a pattern or a network.

@@ -12,6 +12,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policy/describe"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
@@ -57,7 +58,7 @@ func policyOfOverrides(a *cli.App, name string) string {
 
 func warnAboutUnknownPlan(ctx context.Context, a *cli.App, c *client.Client, name, plan string) {
 	p, err := c.Policy(ctx, name)
-	if problem := policy.CheckOverrideFits(&p, &api.Override{Plan: plan}); err == nil && problem != nil {
+	if problem := policy.CheckOverrideFits(&p, &api.Override{Plan: plan}, header.Newest); err == nil && problem != nil {
 		fmt.Fprintln(a.Stderr, "warning:", problem.Detail)
 	}
 }

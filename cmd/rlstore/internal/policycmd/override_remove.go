@@ -15,10 +15,7 @@ import (
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policy/describe"
-	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/policy/policydoc"
-	"github.com/rlstore/rlstore/internal/policy/warnings"
-	"github.com/rlstore/rlstore/internal/util/safetext"
 )
 
 type overrideRemoveOptions struct {
@@ -110,9 +107,6 @@ func (o *overrideRemoveOptions) remove(ctx context.Context, a *cli.App, c *clien
 	if o.network != "" {
 		remove = c.DeleteNetworkOverride
 	}
-	if err := o.confirmRemoval(ctx, a, c); err != nil {
-		return err
-	}
 	if err := remove(ctx, o.policy, o.target(), o.Options()...); err != nil {
 		return err
 	}
@@ -124,28 +118,6 @@ func (o *overrideRemoveOptions) remove(ctx context.Context, a *cli.App, c *clien
 		}
 		o.writeRemainingBans(w, x.Bans)
 	})
-}
-
-// confirmRemoval says what the key is about to lose, because the history doesn't keep an override's limits.
-func (o *overrideRemoveOptions) confirmRemoval(ctx context.Context, a *cli.App, c *client.Client) error {
-	x, _ := c.Explain(ctx, o.policy, o.target(), 1) // the removal itself will say what is wrong
-	if x.Override == nil || x.Override.ID() != o.id {
-		return nil
-	}
-	if x.Override.Then == nil && x.Wider != nil {
-		x.Override.Then = &x.Wider[0]
-	}
-	what := "this removes " + safetext.Line(describe.Layer(x.Override))
-	if then := x.Override.Then; then != nil {
-		what += ", so " + safetext.Line(describe.Layer(then)) + " applies immediately"
-	}
-	if !overrides.IsTerms(x.Override) {
-		fmt.Fprintln(a.Stderr, "note:", what)
-		what = ""
-	}
-	p, _ := c.Policy(ctx, o.policy)
-	dropped := warnings.Dropped(&p, []warnings.Change{{ID: o.id, Old: x.Override}})
-	return confirmLosses(a, &o.confirmation, append([]string{what}, textsOf(dropped)...)...)
 }
 
 func (o *overrideRemoveOptions) liftBan(ctx context.Context, a *cli.App, c *client.Client) error {

@@ -19,6 +19,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policy/describe"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
@@ -299,7 +300,7 @@ func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args 
 				"or else edit the policy's section anonymous", args[0])
 		}
 		if err == nil && override.Plan != "" && len(all.rows) > 1 { // don't store half of a file that can't work
-			if problem := policy.CheckOverrideFits(lookUpPolicy(), &override); problem != nil {
+			if problem := policy.CheckOverrideFits(lookUpPolicy(), &override, header.Newest); problem != nil {
 				err = fmt.Errorf("nothing was changed: override %s: %s", override.ID(), problem.Detail)
 			}
 		}
@@ -331,7 +332,7 @@ func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args 
 		}
 	}
 	exemptions := exemptionWarning(args[0], list, neighbors)
-	err = confirmLosses(a, &o.confirmation, append(textsOf(warnings.Losses(&current, changes)), exemptions)...)
+	err = confirmLosses(a, &o.confirmation, exemptions)
 	if err != nil {
 		return err
 	}
@@ -359,7 +360,7 @@ func lookUpChanges(ctx context.Context, c *client.Client, policy string, list, s
 	lookUp, index := len(list) <= maxSinglePuts, byID(stored)
 	for i := range list {
 		o := &list[i]
-		changes[i] = warnings.Change{ID: o.ID(), New: o, Applies: index[o.ID()]}
+		changes[i] = warnings.Change{ID: o.ID(), New: o, Old: index[o.ID()]}
 		if !lookUp || overrides.IsBan(o) {
 			continue
 		}

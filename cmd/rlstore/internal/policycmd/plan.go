@@ -208,7 +208,6 @@ func (p *plan) losses() (texts []string) {
 	for i, d := range p.docs {
 		if p.before[i].Revision != 0 {
 			texts = append(texts, textsOf(warnings.DroppedByEdit(&p.before[i], &d.Policy))...)
-			texts = append(texts, textsOf(warnings.Dropped(&d.Policy, p.overrides[i]))...)
 		}
 		written, _ := splitChanges(p.overrides[i])
 		remaining := slices.Concat(d.Overrides, leftAlone(p.stored[i], d.Overrides))
