@@ -72,6 +72,8 @@ var recordedLogs = map[string]struct {
 	"format9_upgrade.bin":  {8, recordUpgrade},
 	"format10.bin":         {10, recordRandomEntries},
 	"format10_upgrade.bin": {9, recordUpgrade},
+	"format11.bin":         {11, recordRandomEntries},
+	"format11_upgrade.bin": {10, recordUpgrade},
 }
 
 // During an upgrade, two versions apply the same log. They must return the same bytes, and read each other's
