@@ -20,10 +20,24 @@ type basis struct {
 	base    terms // the plan, trial or list to start from; the zero value for the policy
 	beneath terms // the plan or list that base covers or precedes, if any
 	changes changeList
+	traits  traits
+}
 
-	isTrial       bool // base covers a plan, to which contracts refer
-	isProvisional bool // the billing day of base can't begin a new period; see [override.isSubscription]
-	isNamed       bool // see [Policy.names]
+// traits is a set of a basis's properties. It fills a word, so that a [setKey] has no padding.
+type traits uint64
+
+const (
+	onTrial     traits = 1 << iota // base covers a plan, to which contracts refer
+	provisional                    // the billing day of base can't begin a new period; see [override.isSubscription]
+	named                          // see [Policy.names]
+)
+
+func (t traits) has(trait traits) bool { return t&trait != 0 }
+
+func (t *traits) addIf(condition bool, trait traits) {
+	if condition {
+		*t |= trait
+	}
 }
 
 // changeList has contracts and boosts in the order in which they apply. The zero value is empty. Like [terms], equal
@@ -51,8 +65,7 @@ func (l changeList) all() iter.Seq[terms] {
 // reading is what the layers of a key's targets add up to.
 type reading struct {
 	basis
-	action           string // allow or deny, if one decides
-	hasTemporaryBase bool
+	action string // allow or deny, if one decides
 
 	// The first end among the layers, or 0.
 	until   int64  // time of day
@@ -64,9 +77,10 @@ type reading struct {
 
 // read returns the reading of a key as it will be after a time of day, or as it is now for 0.
 func (p *Policy) read(key string, until int64) (r reading) {
-	for stack := range p.overrides.matching(key, nil) {
+	hasEnded := func(layer *override) bool { return layer.until != 0 && layer.until <= until }
+	for stack := range p.overrides.matching(key) {
 		if until != 0 {
-			stack = stack.after(p.wholeDoc(), func(layer *override) bool { return layer.until != 0 && layer.until <= until })
+			stack = stack.after(p.wholeDoc(), hasEnded)
 		}
 		p.addStack(&r, key, stack)
 		if r.hasBase {
@@ -80,7 +94,8 @@ func (p *Policy) read(key string, until int64) (r reading) {
 func (p *Policy) addStack(r *reading, key string, stack *override) {
 	var replacement *override
 	for layer := range stack.layers() {
-		r.until, r.expires = earlier(r.until, layer.until), earlier(r.expires, layer.expires)
+		r.until = earlier(r.until, layer.until)
+		r.expires = earlier(r.expires, layer.expires)
 		switch rank := layer.rank(); {
 		case rank == actionRank:
 			isLifted := layer.action() == api.ActionAllow && r.changes != (changeList{}) // by a narrower boost
@@ -95,16 +110,16 @@ func (p *Policy) addStack(r *reading, key string, stack *override) {
 		case rank == boostRank:
 			r.changes = r.changes.withFirst(layer.terms)
 		case rank == contractRank:
-			r.changes, r.isDecided = r.changes.withFirst(layer.terms), true
+			r.changes = r.changes.withFirst(layer.terms)
+			r.isDecided = true
 		case !r.hasBase:
 			r.base, r.hasBase = layer.terms, true
-			r.isTrial = rank == trialRank
-			r.hasTemporaryBase = layer.expires != 0
-			r.isProvisional = layer.expires != 0 && !layer.isSubscription
+			r.traits.addIf(rank == trialRank, onTrial)
+			r.traits.addIf(layer.expires != 0 && !layer.isSubscription, provisional)
 		case r.beneath == (terms{}):
 			r.beneath = layer.terms
 		}
-		r.isNamed = r.isNamed || p.names(layer, key)
+		r.traits.addIf(p.names(layer, key), named)
 	}
 	switch {
 	case r.hasBase || stack == nil:
@@ -146,14 +161,24 @@ func (p *Policy) limitsOf(b basis, step func(t terms, before, after []api.Limit)
 		var bound policy.Bound
 		if change.Kind == api.KindBoost {
 			bound = policy.AsBoost(p.cutsOf(change))
-		} else if b.isTrial {
+		} else if b.traits.has(onTrial) {
 			bound = policy.UnderTrial(p.baseLimits(b.beneath, terms{}), change.Limits)
 		}
 		before := limits
 		limits = policy.Apply(p.wholeDoc(), limits, change.Limits, bound)
 		step(t, before, limits)
 	}
+	for i, l := range limits {
+		if l.Per == api.Month { // a list or a change may have added the month
+			limits[i].StartsOn = cmp.Or(l.StartsOn, b.day())
+		}
+	}
 	return limits
+}
+
+// day returns the billing day that the base has chosen or kept, or 0.
+func (b basis) day() int64 {
+	return cmp.Or(b.base.documentIfAny().StartsOn, b.beneath.documentIfAny().StartsOn)
 }
 
 // baseLimits returns the limits of a plan or a list, or the policy's for anything else.
@@ -202,23 +227,4 @@ func (t terms) documentIfAny() api.Override {
 		return api.Override{}
 	}
 	return t.document()
-}
-
-// matching iterates over the stacks that match a key, the narrowest first. accepts is as for [overrideTable.matchIf].
-func (t *overrideTable) matching(key string, accepts func(*override) bool) iter.Seq[*override] {
-	return func(yield func(*override) bool) {
-		seen := make([]*override, 0, 4) // few keys have more, so it stays on the stack
-		isNew := func(o *override) bool { return !slices.Contains(seen, o) && (accepts == nil || accepts(o)) }
-		for o := t.matchIf(key, accepts); o != nil && yield(o); o = t.matchIf(key, isNew) {
-			seen = append(seen, o)
-		}
-	}
-}
-
-// covering iterates over the stacks that match all keys of a target, starting with its own.
-func (t *overrideTable) covering(id api.OverrideID) iter.Seq[*override] {
-	own := override{sortKey: sortKeyOf(id)}
-	return t.matching(cmp.Or(id.Network, own.prefix()), func(wider *override) bool {
-		return own.kind() == exactKey || wider.kind() == own.kind() || wider.sortKey == "*"
-	})
 }

@@ -10,17 +10,19 @@ import (
 
 // Explain fills in what the catalog says about a key, except for its layers. now is its cluster time.
 func (p *Policy) Explain(key string, now uint64, out *api.Explanation) {
-	for ban := range p.bans.matching(key, nil) {
+	for ban := range p.bans.matching(key) {
 		out.Bans = append(out.Bans, ban.toAPI(now))
 		out.Ban = &out.Bans[0]
 	}
 	r := p.read(key, 0)
-	for stack := range p.overrides.matching(key, nil) {
-		if out.Override == nil {
+	isFirst := true
+	for stack := range p.overrides.matching(key) {
+		if isFirst {
 			out.Override = new(stack.toAPI(now))
 		} else {
 			out.Wider = append(out.Wider, stack.toAPI(now))
 		}
+		isFirst = false
 		base := stack.find(func(layer *override) bool { return layer.terms == r.base && layer.action() == "" })
 		if base != nil && r.action != "" && out.LimitsFrom == nil {
 			out.LimitsFrom = new(base.toAPI(now))
@@ -41,7 +43,6 @@ func (p *Policy) ExplainLayers(key string, anonymous bool, now uint64, out *api.
 		return policy.InheritedLimitsOf(&p.Doc, &api.Override{Limits: limits})
 	}
 	r := p.read(key, 0)
-	day := cmp.Or(r.base.documentIfAny().StartsOn, r.beneath.documentIfAny().StartsOn)
 	var effects [][]api.Limit // of the base, and then of each change
 	limits := p.limitsOf(r.basis, func(_ terms, before, after []api.Limit) {
 		before = inherited(before)
@@ -49,14 +50,9 @@ func (p *Policy) ExplainLayers(key string, anonymous bool, now uint64, out *api.
 		effects = append(effects, slices.DeleteFunc(inherited(after), isUnchanged))
 	})
 	out.Terms = inherited(limits)
-	for i, l := range out.Terms {
-		if l.Per == api.Month {
-			out.Terms[i].StartsOn = cmp.Or(l.StartsOn, day)
-		}
-	}
 
 	var seen reading // of the narrower targets
-	for stack := range p.overrides.matching(key, nil) {
+	for stack := range p.overrides.matching(key) {
 		hasBase := seen.hasBase
 		for layer := range stack.layers() {
 			shown := api.Layer{Override: layer.toAPI(now), Hidden: seen.hasBase}
@@ -95,10 +91,8 @@ func (p *Policy) billingDay(id api.OverrideID) int64 {
 		if id.Network != "" && stack.kind() != keyNetwork {
 			break
 		}
-		for layer := range stack.layers() {
-			if day := policy.BillingDay(new(layer.terms.document())); day != 0 {
-				return day
-			}
+		if day := stack.billingDay(); day != 0 {
+			return day
 		}
 		p.addStack(&r, "", stack)
 		if r.hasBase {
@@ -106,4 +100,16 @@ func (p *Policy) billingDay(id api.OverrideID) int64 {
 		}
 	}
 	return 0
+}
+
+// billingDay returns the day that a stack sets, or 0. A contract's day also applies during a trial.
+func (o *override) billingDay() (day int64) {
+	for layer := range o.layers() {
+		own := policy.BillingDay(new(layer.terms.document()))
+		if rank := layer.rank(); own != 0 && (rank == boostRank || rank == contractRank) {
+			return own
+		}
+		day = cmp.Or(day, own)
+	}
+	return day
 }

@@ -29,8 +29,13 @@ type override struct {
 
 // newOverride returns an override for a document that has passed [policy.CheckOverrideSupported].
 func newOverride(doc api.Override, expires uint64) *override {
+	return newLayer(doc, expires, storedTermsOf(&doc))
+}
+
+// newLayer is like [newOverride] with other terms than those of doc.
+func newLayer(doc api.Override, expires uint64, t storedTerms) *override {
 	return &override{
-		sortKey: sortKeyOf(doc.ID()), terms: newTerms(&doc),
+		sortKey: sortKeyOf(doc.ID()), terms: t.intern(),
 		note: unique.Make(Note{Author: doc.Author, Reason: doc.Reason, At: doc.At}),
 		ttl:  doc.TTL, expires: expires, revision: doc.Revision, until: policy.UntilOf(&doc),
 	}
@@ -73,7 +78,7 @@ func (o *override) id() api.OverrideID {
 }
 
 // action returns "" if o has a plan or limits.
-func (o *override) action() string { return o.terms.first.Value().action }
+func (o *override) action() string { return o.terms.label().action }
 
 func (o *override) isBan() bool { return o.action() == api.ActionBan }
 
@@ -133,30 +138,36 @@ func (o *override) isUnchangedBy(next *override) bool {
 // terms is an override's action, plan or limits. Equal terms are the same value, and share their memory.
 type terms struct{ first unique.Handle[term] }
 
-// term is an element of a list, because package unique can't compare slices. The last one has no limit, and only it has
-// the action and the assignment.
+// term is an element of a list, because package unique can't compare slices. The last one has no limit.
 type term struct {
-	limit  api.Limit
-	cuts   cuts   // of the limit, in a boost
+	limit api.Limit
+	cuts  cuts                 // of the limit, in a boost
+	label unique.Handle[label] // the same in the whole list
+	rest  terms                // the zero value in the last one
+}
+
+// label is all of [terms] but the limits.
+type label struct {
 	kind   string // as in [api.Override]; "" for actions, permanent plans, and all that was written before format 11
 	action string
 	assignment
-	rest terms // the zero value in the last one
 }
+
+func (t terms) label() label { return t.first.Value().label.Value() }
 
 // cuts has the numbers of a limit that a boost has lowered, in a policy's own limits and in its anonymous ones.
 type cuts [2]policy.Numbers
 
-func newTerms(doc *api.Override) terms { return storedTermsOf(doc).intern() }
-
 func storedTermsOf(doc *api.Override) storedTerms {
-	return storedTerms{Limits: doc.Limits, Action: doc.Action, assignment: assignment{doc.Plan, doc.StartsOn, doc.FromFile}}
+	assigned := assignment{doc.Plan, doc.StartsOn, doc.FromFile}
+	return storedTerms{Limits: doc.Limits, Action: doc.Action, assignment: assigned}
 }
 
 func (s storedTerms) intern() terms {
-	t := terms{unique.Make(term{kind: s.Kind, action: s.Action, assignment: s.assignment})}
+	shared := unique.Make(label{s.Kind, s.Action, s.assignment})
+	t := terms{unique.Make(term{label: shared})}
 	for i, l := range slices.Backward(s.Limits) {
-		next := term{limit: l, kind: s.Kind, rest: t}
+		next := term{limit: l, label: shared, rest: t}
 		if i < len(s.Cuts) {
 			next.cuts = s.Cuts[i]
 		}
@@ -166,15 +177,15 @@ func (s storedTerms) intern() terms {
 }
 
 // expand is the inverse of [storedTerms.intern].
-func (t terms) expand() (s storedTerms) {
-	next := t.first.Value()
-	for ; next.rest != (terms{}); next = next.rest.first.Value() {
+func (t terms) expand() storedTerms {
+	shared := t.label()
+	s := storedTerms{Kind: shared.kind, Action: shared.action, assignment: shared.assignment}
+	for next := t.first.Value(); next.rest != (terms{}); next = next.rest.first.Value() {
 		s.Limits = append(s.Limits, next.limit)
-		if next.kind == api.KindBoost {
+		if s.Kind == api.KindBoost {
 			s.Cuts = append(s.Cuts, next.cuts)
 		}
 	}
-	s.Kind, s.Action, s.assignment = next.kind, next.action, next.assignment
 	return s
 }
 

@@ -1,6 +1,8 @@
 package catalogfsm
 
 import (
+	"cmp"
+	"iter"
 	"maps"
 	"net/netip"
 	"slices"
@@ -52,26 +54,54 @@ func (t *overrideTable) count() int { return t.all.len() }
 // match returns the override that applies to key, or nil.
 func (t *overrideTable) match(key string) *override { return t.matchIf(key, nil) }
 
-// matchIf is like match, but skips the overrides that accepts rejects, unless that is nil.
+// matchIf is like match, but skips the overrides that accepts rejects, unless that is nil. It tries the narrowest first.
 func (t *overrideTable) matchIf(key string, accepts func(*override) bool) *override {
 	fits := func(o *override) bool { return o != nil && (accepts == nil || accepts(o)) }
 	if o := t.keys.get(key); fits(o) {
 		return o
 	}
-	network := t.matchNetwork(key, accepts)
-	// A pattern is how to name one caller of Flask-Limiter, so it may be more specific than a network.
-	if network != nil && !strings.HasPrefix(key, policy.LimiterPrefix) {
-		return network
-	}
+	triedNetworks := t.networks.isEmpty()
 	for _, l := range t.prefixLengths {
-		if l.bytes > len(key) || network != nil && l.bytes <= len(policy.LimiterPrefix) {
+		if l.bytes > len(key) {
 			continue
+		}
+		if !triedNetworks && !namesCaller(key[:l.bytes]) {
+			triedNetworks = true
+			if o := t.matchNetwork(key, accepts); o != nil {
+				return o
+			}
 		}
 		if o := t.patterns.get(key[:l.bytes]); fits(o) {
 			return o
 		}
 	}
-	return network
+	if triedNetworks {
+		return nil
+	}
+	return t.matchNetwork(key, accepts)
+}
+
+// namesCaller reports whether a prefix may name one caller of Flask-Limiter, and so be narrower than a network.
+func namesCaller(prefix string) bool {
+	return len(prefix) > len(policy.LimiterPrefix) && strings.HasPrefix(prefix, policy.LimiterPrefix)
+}
+
+// matching iterates over the stacks that match a key, the narrowest first.
+func (t *overrideTable) matching(key string) iter.Seq[*override] {
+	return func(yield func(*override) bool) {
+		t.matchIf(key, func(o *override) bool { return !yield(o) })
+	}
+}
+
+// covering iterates over the stacks that match all keys of a target, starting with its own.
+func (t *overrideTable) covering(id api.OverrideID) iter.Seq[*override] {
+	return func(yield func(*override) bool) {
+		own := override{sortKey: sortKeyOf(id)}
+		t.matchIf(cmp.Or(id.Network, own.prefix()), func(wider *override) bool {
+			covers := own.kind() == exactKey || wider.kind() == own.kind() || wider.sortKey == "*"
+			return covers && !yield(wider)
+		})
+	}
 }
 
 // matchNetwork returns the override with the smallest network that contains all of key's addresses, or nil. accepts is as for

@@ -127,7 +127,7 @@ func TestAnOverrideStaysCachedForAPolicyAndItsAnonymousPart(t *testing.T) {
 	doc := testPolicy(t, "api", 1)
 	doc.Anonymous = &api.AnonymousPolicy{Limits: doc.Limits}
 	overrides := noOverrides.with(newOverride(api.Override{Key: "k", Limits: doc.Limits}, 0))
-	p := emptyView().resolve(doc, exceptions{overrides, noOverrides}, history{})
+	p := emptyView().resolve(doc, exceptions{overrides: overrides, bans: noOverrides}, history{})
 	allocs := testing.AllocsPerRun(10, func() {
 		if p.LimitsFor("k") == p.anonymous.LimitsFor("k") {
 			t.Fatal("the policy and its anonymous part got the same set")

@@ -14,7 +14,7 @@ import (
 
 func TestFiltersAgreeWithAFullScan(t *testing.T) {
 	rng := rand.New(rand.NewPCG(testutil.Seed(t), 0))
-	p := &Policy{exceptions: exceptions{noOverrides, noOverrides}}
+	p := &Policy{exceptions: noExceptions}
 	for range 30 {
 		put := map[api.OverrideID]*override{}
 		for range 200 {

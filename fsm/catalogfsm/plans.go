@@ -18,12 +18,12 @@ type assignment struct {
 	FromFile bool   `json:"from_file,omitempty"`
 }
 
-// assignment returns the zero value if o is nil or has limits.
+// assignment returns the zero value if o is nil.
 func (o *override) assignment() assignment {
 	if o == nil {
 		return assignment{}
 	}
-	return o.terms.first.Value().assignment
+	return o.terms.label().assignment
 }
 
 // countPlans adds delta to the keys of o's plan, and of the plans that it covers. o may be nil.

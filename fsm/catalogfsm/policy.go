@@ -1,6 +1,7 @@
 package catalogfsm
 
 import (
+	"slices"
 	"sync"
 
 	"github.com/rlstore/rlstore/api"
@@ -23,13 +24,16 @@ type Policy struct {
 	setByTerms sync.Map // setKey to *policy.Set
 }
 
-// setKey is all that the limit set of a key with an override or a ban depends on.
+// setKey is all that the limit set of a key with an override or a ban depends on. Each take hashes it, which is several
+// times faster if it has neither strings nor padding.
 type setKey struct {
-	action string // "" if its limits decide
+	action int // index in setActions
 	basis  basis
 	until  int64 // when that ends, if the shard can switch to next by itself; see [Policy.withEnd]
 	next   basis
 }
+
+var setActions = []string{"", api.ActionAllow, api.ActionDeny}
 
 // noPolicy stands in for the previous version of a new policy.
 var noPolicy = &Policy{exceptions: noExceptions}
@@ -37,22 +41,21 @@ var noPolicy = &Policy{exceptions: noExceptions}
 // LimitsFor returns the limits of a key that has an override or a ban, and otherwise nil.
 func (p *Policy) LimitsFor(key string) *policy.Set {
 	now := p.read(key, 0)
-	k := setKey{action: now.action, basis: now.basis}
 	if p.bans.count() > 0 && p.bans.match(key) != nil {
-		k.action = api.ActionDeny
+		now.action = api.ActionDeny
 	}
-	if k == (setKey{}) {
+	if now.action == "" && now.basis == (basis{}) {
 		return nil
 	}
-	if k.action == "" && now.until != 0 {
-		next := p.read(key, now.until)
-		if next.action == "" && (!next.hasTemporaryBase || next.base == now.base) {
+	k := setKey{action: slices.Index(setActions, now.action), basis: now.basis}
+	if now.action == "" && now.until != 0 {
+		if next := p.read(key, now.until); next.action == "" {
 			k.until, k.next = now.until, next.basis
 		}
 	}
 	set, ok := p.setByTerms.Load(k)
 	if !ok {
-		set, _ = p.setByTerms.LoadOrStore(k, p.withEnd(p.setOf(key, k.action, k.basis), key, k.until, k.next))
+		set, _ = p.setByTerms.LoadOrStore(k, p.withEnd(p.setOf(key, now.action, k.basis), key, k.until, k.next))
 	}
 	return set.(*policy.Set)
 }
@@ -78,11 +81,8 @@ func (p *Policy) documentOf(key string, b basis) *api.Override {
 	}
 	doc := b.base.documentIfAny()
 	doc.Then = new(b.beneath.documentIfAny())
-	if b.isNamed {
+	if b.traits.has(named) {
 		doc.Key = key
-	}
-	if b.isProvisional {
-		doc.TTL = 1
 	}
 	switch {
 	case b.changes != (changeList{}):
@@ -91,6 +91,10 @@ func (p *Policy) documentOf(key string, b basis) *api.Override {
 		doc.Then = nil
 	default:
 		doc.Limits = p.limitsOf(b, nil)
+	}
+	movesDay := doc.Kind != "" && policy.BillingDay(&doc) != doc.StartsOn // only a plan's day begins a new period
+	if b.traits.has(provisional) || movesDay {
+		doc.TTL = 1
 	}
 	return &doc
 }

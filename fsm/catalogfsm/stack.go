@@ -28,7 +28,7 @@ const (
 )
 
 func (o *override) rank() rank {
-	switch t := o.terms.first.Value(); {
+	switch t := o.terms.label(); {
 	case t.action != "":
 		return actionRank
 	case t.kind == api.KindBoost:

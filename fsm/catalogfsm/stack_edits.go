@@ -47,10 +47,19 @@ func (d *draft) first(r rank) *override {
 	return nil
 }
 
+// countLimits returns how many limits the layers with a rank change.
+func (d *draft) countLimits(r rank) (count int) {
+	for _, layer := range d.layers {
+		if layer.rank() == r {
+			count += len(layer.terms.expand().Limits)
+		}
+	}
+	return count
+}
+
 // add adds a layer above the others of its rank.
 func (d *draft) add(doc api.Override, expires uint64, t storedTerms) *override {
-	o := newOverride(doc, expires)
-	o.terms = t.intern()
+	o := newLayer(doc, expires, t)
 	d.layers = slices.Insert(d.layers, 0, o)
 	return o
 }
@@ -76,7 +85,7 @@ func (d *draft) editLimits(r rank, edit func(api.Limit) (_ api.Limit, stays bool
 	d.drop(func(layer *override) bool { return layer.rank() == r && layer.terms.expand().Limits == nil })
 }
 
-func isFromFile(layer *override) bool { return layer.terms.expand().FromFile && layer.expires == 0 }
+func isFromFile(layer *override) bool { return layer.assignment().FromFile && layer.expires == 0 }
 
 // put returns the stack that a write of doc leaves. doc has its author and its revision.
 func (p *Policy) put(doc api.Override, expires uint64) (*override, *api.Problem) {
@@ -95,11 +104,7 @@ func (p *Policy) put(doc api.Override, expires uint64) (*override, *api.Problem)
 	default:
 		d.putContract(doc)
 	}
-	counts := map[rank]int{}
-	for _, layer := range d.layers {
-		counts[layer.rank()] += len(layer.terms.expand().Limits)
-	}
-	if max(counts[contractRank], counts[boostRank]) > policy.MaxLimits {
+	if max(d.countLimits(contractRank), d.countLimits(boostRank)) > policy.MaxLimits {
 		return nil, api.NewProblem(api.InvalidPolicy, "the contract or the boosts of %.140q would change more than %d "+
 			"limits; remove them first", d.id, policy.MaxLimits)
 	}
@@ -199,7 +204,9 @@ func isNamed(name string) func(api.Limit) bool {
 
 // putBoost compares the new numbers with those that the target's keys have without the boosts that it replaces.
 func (d *draft) putBoost(doc api.Override, expires uint64) {
-	d.editLimits(boostRank, func(l api.Limit) (api.Limit, bool) { return l, !slices.ContainsFunc(doc.Limits, isNamed(l.Name)) })
+	d.editLimits(boostRank, func(l api.Limit) (api.Limit, bool) {
+		return l, !slices.ContainsFunc(doc.Limits, isNamed(l.Name))
+	})
 	var r reading
 	d.policy.addStack(&r, "", stackOf(d.layers, 0))
 	for wider := range d.policy.overrides.covering(d.id) {
@@ -209,10 +216,16 @@ func (d *draft) putBoost(doc api.Override, expires uint64) {
 	}
 	t := storedTermsOf(&doc)
 	t.Kind, t.Cuts = api.KindBoost, make([]cuts, len(doc.Limits))
-	for n, part := range [...]*Policy{d.policy, cmp.Or(d.policy.anonymous, d.policy)} {
-		for i, numbers := range policy.Cuts(&d.policy.Doc, part.limitsOf(r.basis, nil), doc.Limits) {
-			t.Cuts[i][n] = numbers
-		}
+	cutsIn := func(part *Policy) []policy.Numbers {
+		return policy.Cuts(&d.policy.Doc, part.limitsOf(r.basis, nil), doc.Limits)
+	}
+	own := cutsIn(d.policy)
+	anonymous := own
+	if d.policy.anonymous != nil {
+		anonymous = cutsIn(d.policy.anonymous)
+	}
+	for i := range t.Cuts {
+		t.Cuts[i] = cuts{own[i], anonymous[i]}
 	}
 	d.add(doc, expires, t)
 }

@@ -100,7 +100,7 @@ func withoutForeignFields(l api.Limit) api.Limit {
 	if !traits.Calendar {
 		l.Keep, l.Credits, l.Overage = 0, false, false
 	}
-	if !isMonthly(l) {
+	if !mayBeMonthly(l) {
 		l.StartsOn = 0
 	}
 	return l
@@ -113,7 +113,7 @@ func Changed(l, change api.Limit) (_ api.Limit, ok bool) {
 	traits := wire.TraitsOf(l)
 	l.Stated = ""
 	if traits.Refills {
-		l.Burst = cmp.Or(l.Burst, l.Rate)
+		l.Burst = usableBurst(l)
 	}
 	if l.Enforcement == api.EnforcementEnforce {
 		l.Enforcement = ""
@@ -124,6 +124,14 @@ func Changed(l, change api.Limit) (_ api.Limit, ok bool) {
 	}
 	isTooFast := l.Per > 0 && l.Rate > int64(l.Per) // more than a token per nanosecond
 	return l, l.Algorithm != "" && supportedLimit(open) == nil && !isTooFast
+}
+
+// usableBurst returns the burst of a token bucket after a change. No burst reopens a closed limit.
+func usableBurst(l api.Limit) int64 {
+	if l.Rate == 0 {
+		return 0
+	}
+	return cmp.Or(l.Burst, l.Rate)
 }
 
 // A Bound says which of its numbers a changed limit keeps from the limit before the change.
@@ -153,16 +161,22 @@ func Apply(p *api.Policy, limits, changes []api.Limit, bound Bound) []api.Limit 
 				}
 			}
 		}
+		if wire.TraitsOf(next).Refills {
+			next.Burst = usableBurst(next)
+		}
 		limits[i] = next
 	}
 	return limits
 }
 
-// Cuts returns the numbers that each change of a boost lowers.
+// Cuts returns the numbers that each change of a boost lowers. The rate 0 is always a cut, and an omitted burst goes
+// with its rate, because a later plan may have the default burst.
 func Cuts(p *api.Policy, limits, changes []api.Limit) []Numbers {
 	cuts := make([]Numbers, len(changes))
 	Apply(p, limits, changes, func(change int, number Numbers, before, after int64) bool {
-		if after < before {
+		closes := number == Rate && changes[change].States("rate")
+		followsRate := number == Burst && changes[change].Burst == 0 && cuts[change]&Rate != 0
+		if after < before || closes || followsRate {
 			cuts[change] |= number
 		}
 		return false

@@ -81,7 +81,7 @@ func LimitsOf(p *api.Policy, o *api.Override) []api.Limit {
 // BillingDay returns the day on which an override starts the months of its keys, or 0 if it doesn't say.
 func BillingDay(o *api.Override) int64 {
 	for _, l := range o.Limits {
-		if isMonthly(l) && l.StartsOn != 0 {
+		if mayBeMonthly(l) && l.StartsOn != 0 {
 			return l.StartsOn
 		}
 	}
@@ -116,6 +116,9 @@ func StartingOn(day int64, limits []api.Limit) []api.Limit {
 }
 
 func isMonthly(l api.Limit) bool { return l.Per == api.Month }
+
+// mayBeMonthly is like isMonthly, but l may be a change that inherits its period.
+func mayBeMonthly(l api.Limit) bool { return isMonthly(l) || l.Per == 0 }
 
 // CheckOverrideFits returns a problem if an override relies on something that p lacks, in a cluster that uses a format.
 func CheckOverrideFits(p *api.Policy, o *api.Override, format uint8) *api.Problem {
