@@ -3,7 +3,6 @@ package main
 import (
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/policy/policydoc"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
@@ -30,7 +30,7 @@ func newMeteredRepo(t *testing.T, stored string, files map[string]string) *meter
 	r := &meteredRepo{policyRepo: newPolicyRepo(t, stored, files), onRequest: func(*http.Request) {}}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		if req.URL.Path == "/v1/cluster" {
-			io.WriteString(w, `{"node_id":"n1","format":{"active":10}}`)
+			fmt.Fprintf(w, `{"node_id":"n1","format":{"active":%d}}`, header.Newest)
 			return
 		}
 		r.onRequest(req)

@@ -14,6 +14,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/policy/describe"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/util/safetext"
 )
 
@@ -71,10 +72,7 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 		next = endOfBans(x.Bans)
 	case block.Name == api.DenyLimit:
 		fmt.Fprintf(w, "denied: %s\n", why)
-		next = "when the override is deleted"
-		if x.Override != nil && x.Override.ExpiresInMS > 0 {
-			next = fmt.Sprintf("in %s, when the override expires", describe.DurationMS(x.Override.ExpiresInMS))
-		}
+		next = endOfDeny(overrides.Decider(overrides.Stacks(x)))
 	case block.Name == api.BlockLimit:
 		fmt.Fprintf(w, "denied: %s\n", why)
 		remedy := "'rlstore unblock'"
@@ -86,14 +84,14 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 		}
 		next = fmt.Sprintf("in %s, or after %s", describe.DurationMS(x.RetryAfterMS), remedy)
 		if closedLimit(x) != "" {
-			next = "after the block, and only with another plan, because " + closedText(x)
+			next = fmt.Sprintf("after the block, and only %s, because %s", closedRemedy(x), closedText(x))
 		}
 	case block.Name == api.PauseLimit && closedLimit(x) == "":
 		fmt.Fprintf(w, "denied: %s\n", why)
 		next = fmt.Sprintf("in %s; 'rlstore unblock' ends the pause", describe.DurationMS(x.RetryAfterMS))
 	case closedLimit(x) != "":
 		fmt.Fprintf(w, "denied: %s\n", closedText(x))
-		next = "with another plan; that limit doesn't deny takes that cost nothing of it"
+		next = closedRemedy(x) + "; that limit doesn't deny takes that cost nothing of it"
 	default:
 		fmt.Fprintf(w, "denied: %s\n", why)
 		next = fmt.Sprintf("in %s, unless others take tokens first", describe.DurationMS(x.RetryAfterMS))
@@ -151,7 +149,7 @@ func isNew(x *api.Explanation) bool {
 	return isCounted && !cli.HasRecord(x) && (x.Override == nil || x.Override.Key == "*")
 }
 
-// closedLimit returns the name of a limit that the key's plan leaves no tokens, however long it waits, or "".
+// closedLimit returns the name of a limit that leaves the key no tokens, however long it waits, or "".
 func closedLimit(x *api.Explanation) string {
 	limits, _ := cutBlock(x.Limits)
 	for _, l := range limits {
@@ -163,8 +161,39 @@ func closedLimit(x *api.Explanation) string {
 	return ""
 }
 
+// closedBy returns the kind of the layer that gives [closedLimit] its rate. A trial counts as a plan.
+func closedBy(x *api.Explanation) string {
+	name := closedLimit(x)
+	closes := func(change api.Limit) bool { return change.Name == name && change.States("rate") }
+	for _, layer := range x.Layers {
+		if !layer.Hidden && slices.ContainsFunc(layer.Override.Limits, closes) {
+			return layer.Override.Kind
+		}
+	}
+	return api.KindPlan
+}
+
 func closedText(x *api.Explanation) string {
-	return "the key's plan gives limit " + closedLimit(x) + " the rate 0"
+	return fmt.Sprintf("the key's %s gives limit %s the rate 0", closedBy(x), closedLimit(x))
+}
+
+func closedRemedy(x *api.Explanation) string {
+	if kind := closedBy(x); kind != api.KindPlan {
+		return "without that " + kind
+	}
+	return "with another plan"
+}
+
+// endOfDeny says when the denies on top of a stack end.
+func endOfDeny(stack *api.Override) string {
+	var last int64
+	for layer := stack; layer != nil && layer.Action == api.ActionDeny; layer = layer.Then {
+		if layer.ExpiresInMS == 0 {
+			return "when the override is deleted"
+		}
+		last = max(last, layer.ExpiresInMS)
+	}
+	return fmt.Sprintf("in %s, when the override expires", describe.DurationMS(last))
 }
 
 // creditsText describes some tokens of the limit with credits.
@@ -207,7 +236,7 @@ func endOfBans(bans []api.Override) string {
 	return fmt.Sprintf("not before all %d bans are lifted, or the last one expires in %s", len(bans), describe.DurationMS(last))
 }
 
-// writeOverrideRows shows a key's bans, and what lies beneath them.
+// writeOverrideRows shows a key's bans, and each layer beneath them with its contribution.
 func writeOverrideRows(w io.Writer, x *api.Explanation) {
 	for _, ban := range x.Bans {
 		text := cmp.Or(ban.Network, ban.Key)
@@ -226,14 +255,23 @@ func writeOverrideRows(w io.Writer, x *api.Explanation) {
 		}
 		cli.WriteRow(w, "", "to lift it, run: "+describe.LiftCommand(x.Policy, &ban))
 	}
-	o := x.Override
-	if o == nil {
+	if o := x.Override; o == nil {
 		cli.WriteRow(w, "override", "none")
-		return
+	} else if x.Layers == nil { // the node hasn't been upgraded yet
+		cli.WriteRow(w, "override", cmp.Or(o.Network, o.Key)+": "+describe.Override(o))
 	}
-	cli.WriteRow(w, "override", cmp.Or(o.Network, o.Key)+": "+describe.Override(o))
-	if wider := x.LimitsFrom; wider != nil && wider.ID() != o.ID() {
-		cli.WriteRow(w, "limits from", cmp.Or(wider.Network, wider.Key)+": "+describe.Override(wider))
+	for _, layer := range x.Layers {
+		o := &layer.Override
+		cli.WriteRow(w, "override", cmp.Or(o.Network, o.Key)+": "+describe.Layer(o))
+		switch gives := describe.Limits(layer.Limits); {
+		case layer.Hidden:
+			cli.WriteRow(w, "", "  has no effect now")
+		case o.Action != "", o.Limits != nil && gives == describe.Limits(o.Limits):
+		case gives == "":
+			cli.WriteRow(w, "", "  changes no limit now")
+		default:
+			cli.WriteRow(w, "", "  gives "+gives)
+		}
 	}
 }
 
@@ -242,7 +280,7 @@ func overrideAdvice(x *api.Explanation) string {
 	if x.Ban != nil {
 		return reasonText(x) + ". " + liftAdvice(x)
 	}
-	return reasonText(x) + ". To change that, use 'rlstore policy override rm'"
+	return reasonText(x) + ". To change that, use 'rlstore policy override rm' with --action deny"
 }
 
 // liftAdvice says how to lift all bans of a key.
@@ -257,7 +295,7 @@ func liftAdvice(x *api.Explanation) string {
 // reasonText says what decides a take, if the policy is enforced.
 func reasonText(x *api.Explanation) string {
 	override := "an override"
-	if o := x.Override; o != nil {
+	if o := overrides.Decider(overrides.Stacks(x)); o != nil {
 		override = "the override for " + safetext.Line(cmp.Or(o.Network, o.Key))
 	}
 	switch {

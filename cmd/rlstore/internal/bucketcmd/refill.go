@@ -1,7 +1,6 @@
 package bucketcmd
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -37,10 +36,7 @@ func refillEffects(ctx context.Context, c *client.Client, x *api.Explanation, ke
 		return []string{fmt.Sprintf("resets policy %s, whose usage can't be read: %s", x.Policy, cli.ErrorText(err))}
 	}
 	units := cli.UnitsOf(ctx, c, x.Policy)
-	limits := []api.Limit(units)
-	if base := cmp.Or(x.LimitsFrom, x.Override); base != nil { // an override inherits keep, or has its own
-		limits = slices.Concat(limits, base.Limits)
-	}
+	limits := slices.Concat([]api.Limit(units), x.Terms) // an override may have its own keep
 	for _, u := range list.Usage {
 		isBilled := slices.ContainsFunc(limits, func(l api.Limit) bool {
 			return l.Name == u.LimitName && (l.Keep > 0 || l.Credits)

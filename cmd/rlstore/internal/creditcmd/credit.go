@@ -19,8 +19,9 @@ import (
 
 // New returns the credit commands.
 func New(a *cli.App) *cobra.Command {
+	withKeyFlags := func(cmd *cobra.Command) *cobra.Command { return cli.AcceptTag(a.AcceptAddress(cmd), "") }
 	return cli.NewGroup("credit", "Add, void and list prepaid credits",
-		a.AcceptAddress(newAdd(a)), a.AcceptAddress(newVoid(a)), a.AcceptAddress(newList(a)))
+		withKeyFlags(newAdd(a)), withKeyFlags(newVoid(a)), withKeyFlags(newList(a)))
 }
 
 func newAdd(a *cli.App) *cobra.Command {
@@ -32,7 +33,8 @@ func newAdd(a *cli.App) *cobra.Command {
 		Long: `Give a key prepaid tokens. They are spent once the key has used up the allowance of its limit with
 credits: true. AMOUNT is in that limit's unit, so with microdollars, 25000000 is 25 dollars.
 Each grant ID is applied only once per key, so the command is safe to repeat.`,
-		Example:     `  rlstore credit add api acme 5000 --id pay_1042 --expires 365d --reason "top-up"`,
+		Example: `  rlstore credit add api acme 5000 --id pay_1042 --expires 365d --reason "top-up"
+  rlstore credit add api --tag acme 5000 --id pay_1043`,
 		Annotations: cli.NeedsRole(api.RoleWrite),
 		Args:        cli.ArgsBetween(3, 3),
 		PreRunE: func(cmd *cobra.Command, args []string) (err error) {

@@ -32,6 +32,7 @@ type target struct {
 	name            string
 	revision        uint64 // the one that the next step expects; 0 if the policy must not exist
 	leavesOverrides bool   // no step touches the overrides, so other people's changes to them don't matter
+	isForced        bool   // see [plan.isForced]
 
 	// planned is the revision that the plan saw, if the policy had plans, and otherwise 0. A billing service may assign
 	// them all the time, so each step then only requires that what it replaces is unchanged.
@@ -72,6 +73,7 @@ func (a *applier) apply(ctx context.Context, p *plan) error {
 func (a *applier) steps(p *plan) (steps []step) {
 	for i, d := range p.docs {
 		t := &target{name: d.Policy.Name, revision: p.before[i].Revision, leavesOverrides: !d.HasOverrides}
+		t.isForced = p.isForced[t.name]
 		if len(p.before[i].Plans) > 0 {
 			t.planned = t.revision
 		}
@@ -92,7 +94,7 @@ func (a *applier) steps(p *plan) (steps []step) {
 			put.change = "change policy " + t.name
 		}
 		steps = append(steps, put)
-		for _, edit := range policydoc.SplitEdit(splitChanges(p.overrides[i])) {
+		for _, edit := range policydoc.SplitEdit(p.entries(i).split(p.overrides[i])) {
 			count := describe.Count(len(edit.Put)+len(edit.Delete), "override", "overrides")
 			steps = append(steps, step{t, fmt.Sprintf("change %s of policy %s", count, t.name),
 				func(ctx context.Context) error { return a.editOverrides(ctx, t, edit) }})
@@ -138,24 +140,15 @@ func withVacatedPlans(p api.Policy, old *api.Policy, changes []warnings.Change) 
 	return p
 }
 
-func splitChanges(changes []warnings.Change) (put []api.Override, remove []api.OverrideID) {
-	for _, c := range changes {
-		if c.New != nil {
-			put = append(put, *c.New)
-		} else {
-			remove = append(remove, c.ID)
-		}
-	}
-	return put, remove
-}
-
 func (a *applier) putPolicy(ctx context.Context, t *target, p api.Policy, differs bool) (err error) {
 	verb := "created"
 	if t.revision == 0 {
 		p, err = a.client.CreatePolicy(ctx, p, a.edit.Options()...)
 	} else {
 		verb = "changed"
-		p, err = a.client.PutPolicy(ctx, p, append(a.edit.Options(), t.condition(cmp.Or(t.stored, t.planned)))...)
+		edit := *a.edit
+		edit.Force = edit.Force || t.isForced
+		p, err = a.client.PutPolicy(ctx, p, append(edit.Options(), t.condition(cmp.Or(t.stored, t.planned)))...)
 	}
 	if err != nil {
 		return err

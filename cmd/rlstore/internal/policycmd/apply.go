@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -34,9 +35,9 @@ func newApply(a *cli.App) *cobra.Command {
 If any of them has errors, nothing changes. Otherwise, they are applied in order until one fails.
 If someone else changes a policy while this command runs, it stops without overwriting their change.
 
-If a policy has an overrides field, the command also sets the listed overrides, and removes those that
-a file has set but no longer lists. It keeps all others. With --prune, it deletes policies that aren't
-in the files, after asking for confirmation.
+If a policy has an overrides field, each entry sets one plan, contract or action, and the command
+removes those that a file has set but no longer lists. It keeps all other layers. With --prune, it
+deletes policies that aren't in the files, after asking for confirmation.
 
 Unless you pass --force, nothing changes if an edit would probably do harm, for example by refilling
 a monthly quota, voiding a ban or deleting plan assignments. --yes doesn't imply --force.
@@ -110,13 +111,21 @@ func carryOut(ctx context.Context, a *cli.App, c *client.Client, p *plan, edit *
 		Policies: []api.Policy{}, Overrides: map[string]*api.OverrideEditResult{}, Bans: map[string]banCounts{},
 	}}
 	err := run.apply(ctx, p)
+	for _, d := range p.docs {
+		if edited := run.result.Overrides[d.Policy.Name]; edited != nil && edited.Replaced != nil {
+			others := slices.DeleteFunc(slices.Clone(edited.Replaced.Overrides), func(o api.Override) bool {
+				return o.FromFile
+			})
+			warnAboutReplaced(a.Stderr, others, len(others))
+		}
+	}
 	if len(run.result.Policies) > 0 {
 		warnAboutEnforcement(ctx, a, c)
 	}
 	return run.result, err
 }
 
-// confirmPlan is like confirmEdits, but also asks before deleting policies or replacing temporary overrides.
+// confirmPlan is like confirmEdits, but also asks before deleting policies.
 func confirmPlan(a *cli.App, confirmation *cli.Confirmation, p *plan) error {
 	question, mayUndo := p.warn(a.Stderr)
 	warnings := p.losses()

@@ -47,7 +47,7 @@ func readNetworks(a *cli.App, files []string, action string,
 		}
 		networks = append(networks, found...)
 	}
-	if action != api.ActionAllow { // exempting an address's neighbors needs a decision
+	if action == api.ActionBan || action == api.ActionDeny { // serving an address's neighbors needs a decision
 		narrow = withoutRepeats(widenToCallers(networks))
 	}
 	if narrow != nil {
@@ -56,25 +56,30 @@ func readNetworks(a *cli.App, files []string, action string,
 	return withoutRepeats(networks), narrow, nil
 }
 
-// readRemovals returns the bans or denies that some block lists or listings name, and how many entries those are.
-func readRemovals(a *cli.App, files []string, action string) (ids []api.OverrideID, entries int, _ error) {
-	networks, narrow, err := readNetworks(a, files, action, func(text []byte) (bool, error) {
+// readRemovals returns the removal of a layer for each target that some block lists or listings name, and how many
+// entries those are.
+func readRemovals(a *cli.App, files []string, layer api.OverrideID) (ids []api.OverrideID, entries int, _ error) {
+	add := func(key, network string) {
+		ids = append(ids, api.OverrideID{Key: key, Network: network, Action: layer.Action, Kind: layer.Kind})
+	}
+	isRemoved := func(o *api.Override) bool {
+		hasOnlyName := o.Action == "" && o.Plan == "" && o.Limits == nil // jq has dropped the rest
+		return hasOnlyName || overrides.IsBan(o) == (layer.Action == api.ActionBan) && overrides.IsRemovedBy(o, layer)
+	}
+	networks, narrow, err := readNetworks(a, files, layer.Action, func(text []byte) (bool, error) {
 		list, ok, err := policydoc.ParseListing(text)
 		if err != nil {
 			return false, fmt.Errorf("nothing was changed, because a listing has a mistake: %w", err)
 		}
 		for _, o := range list {
-			if o.Action == "" && o.Plan == "" && o.Limits == nil { // jq has kept only its name
-				o.Action = action
-			}
-			if o.Action == action {
-				ids = append(ids, o.ID())
+			if firstLayer(&o, isRemoved) != nil {
+				add(o.Key, o.Network)
 			}
 		}
 		return ok, nil
 	})
 	for _, network := range slices.Concat(networks, narrow) { // stored bans may predate the widening
-		ids = append(ids, api.Override{Network: network, Action: action}.ID())
+		add("", network)
 	}
 	ids = withoutRepeats(ids)
 	return ids, len(ids) - len(narrow), err

@@ -178,7 +178,7 @@ func (r *diffResult) findStrays(ctx context.Context, c *client.Client, p *plan, 
 			continue
 		}
 		err := eachStored(ctx, c, d.Policy.Name, "", func(stray *api.Override) {
-			if !belongsInFile(stray) {
+			if firstLayer(stray, isFromFile) == nil && firstLayer(stray, hasUnknownOwner) == nil {
 				return
 			}
 			strays := r.StrayOverrides

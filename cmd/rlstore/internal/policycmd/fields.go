@@ -34,10 +34,8 @@ func changedOverrideFields(c warnings.Change) []fieldChange {
 		path = fmt.Sprintf("bans[%s]", c.ID)
 	}
 	switch {
-	case c.Old == nil, overrides.IsBan(c.Old) && overrides.IsTemporary(c.Old): // that ban stays beneath the file's
+	case c.Old == nil:
 		return []fieldChange{{Path: path, New: describe.Override(c.New)}}
-	case c.New == nil && overrides.IsBan(c.Old):
-		return []fieldChange{{Path: path, Old: describe.Effect(c.Old)}}
 	case c.New == nil:
 		return []fieldChange{{Path: path, Old: describe.Override(c.Old)}}
 	}
@@ -47,8 +45,8 @@ func changedOverrideFields(c warnings.Change) []fieldChange {
 		if overrides.IsTemporary(o) {
 			fields[path+".ttl"] = describe.DurationMS(o.ExpiresInMS)
 		}
-		if o.Then != nil && !overrides.IsBan(o) {
-			fields[path+".then"] = strings.TrimPrefix(describe.Override(o), describe.Effect(o)+"; then ")
+		if o.Then != nil {
+			fields[path+".then"] = describeLayers(o.Then)
 		}
 		return fields
 	}

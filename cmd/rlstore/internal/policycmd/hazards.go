@@ -11,7 +11,6 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
-	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/policy/hazards"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/policy/policydoc"
@@ -27,7 +26,8 @@ type remotePolicy struct {
 }
 
 // newRemotePolicy returns a view of doc. stored has the overrides and bans that may apply to the keys of an edit.
-func newRemotePolicy(ctx context.Context, c *client.Client, doc *api.Policy, stored []api.Override) *remotePolicy {
+func newRemotePolicy(ctx context.Context, c *client.Client, doc *api.Policy, format uint8,
+	stored []api.Override) *remotePolicy {
 	p := new(remotePolicy)
 	withAction := func(action string) iter.Seq[api.Override] {
 		return func(yield func(api.Override) bool) {
@@ -46,7 +46,7 @@ func newRemotePolicy(ctx context.Context, c *client.Client, doc *api.Policy, sto
 		Policy:     doc,
 		Overrides:  withAction(""),
 		Exemptions: withAction(api.ActionAllow),
-		Format:     header.Newest,
+		Format:     format,
 		Covering:   overrides.Lookup(stored),
 		IsUsed: func(key string) bool {
 			return slices.ContainsFunc([]string{doc.Name, api.Anonymous(doc.Name)}, func(part string) bool {
@@ -62,24 +62,48 @@ func newRemotePolicy(ctx context.Context, c *client.Client, doc *api.Policy, sto
 func (p *plan) findHazards(ctx context.Context, c *client.Client) (list []hazards.Hazard, _ error) {
 	for i := range p.docs {
 		d, old := &p.docs[i], &p.before[i]
-		remote := newRemotePolicy(ctx, c, old, p.stored[i])
+		remote := newRemotePolicy(ctx, c, old, p.format, p.stored[i])
 		if old.Revision == 0 {
 			remote.Policy = nil
 		}
-		put, removed := splitChanges(p.overrides[i])
+		remote.Overrides = p.withoutReplacedLimits(i, remote.Overrides)
+		put, removed := p.entries(i).split(p.overrides[i])
 		list = append(list, hazardsOfFile(remote.Stored, d, put, removed)...)
 		if remote.err != nil {
 			return nil, cli.WithSubject("policy "+old.Name, remote.err)
 		}
 	}
 	for i, old := range p.doomed {
-		remote := newRemotePolicy(ctx, c, &p.doomed[i], nil)
+		remote := newRemotePolicy(ctx, c, &p.doomed[i], p.format, nil)
 		list = append(list, hazards.OfDeletion(remote.Stored)...)
 		if remote.err != nil {
 			return nil, cli.WithSubject("policy "+old.Name, remote.err)
 		}
 	}
 	return list, nil
+}
+
+// withoutReplacedLimits hides the limits of the contracts that docs[i] replaces or removes, so that they don't block the
+// edit of their policy. The node still sees them, because the policy is sent first, so that edit must then be forced.
+func (p *plan) withoutReplacedLimits(i int, stacks iter.Seq[api.Override]) iter.Seq[api.Override] {
+	return func(yield func(api.Override) bool) {
+		replaced := map[api.OverrideID]*api.Override{}
+		for _, c := range p.overrides[i] {
+			replaced[c.ID] = c.Old
+		}
+		for stack := range stacks {
+			for layer := &stack; layer != nil; layer = layer.Then {
+				isSame := func(old *api.Override) bool { return slices.Equal(old.Limits, layer.Limits) }
+				if layer.Limits != nil && firstLayer(replaced[stack.ID()], isSame) != nil {
+					layer.Limits = nil
+					p.isForced[p.docs[i].Policy.Name] = true
+				}
+			}
+			if !yield(stack) {
+				return
+			}
+		}
+	}
 }
 
 // hazardsOfFile returns the hazards of storing the policy of d, and then editing its overrides.
@@ -103,19 +127,26 @@ func hasSecret(list []hazards.Hazard) bool {
 }
 
 // checkOverrides returns the node's refusal of a list of writes, or nil. stored is from [lookUpNeighbors].
-func checkOverrides(ctx context.Context, c *client.Client, doc *api.Policy, list, stored []api.Override) error {
-	remote := newRemotePolicy(ctx, c, doc, stored)
-	var explainErr error
+func checkOverrides(ctx context.Context, c *client.Client, doc *api.Policy, format uint8, list, stored []api.Override,
+	force bool) error {
+	remote := newRemotePolicy(ctx, c, doc, format, stored)
 	if len(list) <= maxSinglePuts { // stored may be incomplete
+		explained := map[api.OverrideID]*api.Explanation{}
 		remote.Covering = func(id api.OverrideID) []*api.Override {
-			x, err := c.Explain(ctx, doc.Name, cmp.Or(id.Key, id.Network), 1)
-			explainErr = cmp.Or(explainErr, err)
-			if id.Action == api.ActionBan {
-				return overrides.Lookup(x.Bans)(id)
+			if explained[id] == nil {
+				x, err := c.Explain(ctx, doc.Name, cmp.Or(id.Key, id.Network), 1)
+				explained[id] = &x
+				remote.err = cmp.Or(remote.err, err)
 			}
-			return overrides.Covering(&x, id)
+			if id.Action == api.ActionBan {
+				return overrides.Lookup(explained[id].Bans)(id)
+			}
+			return overrides.Covering(explained[id], id)
 		}
 	}
-	refusal := hazards.Refusal(hazards.OfOverrides(remote.Stored, list, nil), false)
-	return cmp.Or(remote.err, explainErr, refusal)
+	refusal := hazards.Refusal(hazards.OfOverrides(remote.Stored, list, nil), force)
+	if force && remote.err != nil { // the node still rejects what is invalid
+		return nil
+	}
+	return cmp.Or(remote.err, refusal)
 }

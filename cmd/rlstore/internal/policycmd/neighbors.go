@@ -17,12 +17,12 @@ func isNeighbor(o *api.Override, list rowIndex, denies overrides.Index) bool {
 	if overrides.IsBan(o) && (overrides.IsShared(*o) || list.get(api.OverrideID{Key: o.Key}) != nil) {
 		return true
 	}
-	return o.Action == api.ActionAllow || list.mayCoverOthers(o) || denies.Covering(o) != nil
+	return o.Action == api.ActionAllow || list.mayCoverOthers(o) || list.hasTwinOf(o) || denies.Covering(o) != nil
 }
 
 // lookUpNeighbors returns the overrides of a list that may deserve a refusal or a warning, their positions in it, and
 // the stored overrides and bans that those depend on. The rest is routine, and stays packed.
-func lookUpNeighbors(ctx context.Context, c *client.Client, p *api.Policy,
+func lookUpNeighbors(ctx context.Context, c *client.Client, p *api.Policy, format uint8,
 	all *packedList) (list []api.Override, positions []int, stored []api.Override, err error) {
 	var actions []api.Override
 	for o := range unpacked(all.rows) {
@@ -52,19 +52,27 @@ func lookUpNeighbors(ctx context.Context, c *client.Client, p *api.Policy,
 		}))
 	}
 
-	applying, banned := overrides.Lookup(stored), overrides.NewIndex(slices.Concat(stored, bans), api.ActionBan)
-	i, sendsEach := 0, all.sendsEach()
+	covering, banned := overrides.Lookup(stored), overrides.NewIndex(slices.Concat(stored, bans), api.ActionBan)
+	var own *api.Override // the stack that is packed in the current row, if any
+	known := hazards.Empty()
+	known.Policy, known.Format = p, format
+	known.Covering = func(id api.OverrideID) []*api.Override {
+		if own != nil && own.ID() == id {
+			return slices.Insert(covering(id), 0, own)
+		}
+		return covering(id)
+	}
+	i := 0
 	for o := range unpacked(all.rows) {
-		before := applying(o.ID())
-		row := all.rows[i]
-		if row.stored != "" {
-			before = slices.Insert(before, 0, new(row.unpack(row.stored)))
+		own = nil
+		if row := all.rows[i]; row.stored != "" {
+			own = new(row.unpack(row.stored))
 		}
 		// The first rows always stay, because the rules for a short list differ.
-		if sendsEach || i <= maxSinglePuts || banned.Covering(&o) != nil || !isRoutine(p, before, &o) {
+		if i <= maxSinglePuts || banned.Covering(&o) != nil || index.hasTwinOf(&o) || !isRoutine(known, own, &o) {
 			list, positions = append(list, o), append(positions, i)
-			if row.stored != "" {
-				stored = append(stored, *before[0])
+			if own != nil {
+				stored = append(stored, *own)
 			}
 		}
 		i++
@@ -72,15 +80,14 @@ func lookUpNeighbors(ctx context.Context, c *client.Client, p *api.Policy,
 	return list, positions, stored, err
 }
 
-// isRoutine reports whether writing o causes no refusal and no warning. before applies to its keys so far, or is nil.
-func isRoutine(p *api.Policy, before []*api.Override, o *api.Override) bool {
+// isRoutine reports whether writing o causes no refusal and no warning. old is the stack of its target, or nil.
+func isRoutine(stored hazards.Stored, old, o *api.Override) bool {
 	if o.Action != "" { // it may affect others
 		return false
 	}
-	stored := hazards.Empty()
-	stored.Policy, stored.Covering = p, overrides.Lookup(nil)
-	changes := []warnings.Change{{ID: o.ID(), New: o}}
-	return len(hazards.OfOverrides(stored, []api.Override{*o}, nil)) == 0 && len(warnings.OfOverrides(p, changes)) == 0
+	changes := []warnings.Change{{ID: o.ID(), Old: old, New: o}}
+	return len(hazards.OfOverrides(stored, []api.Override{*o}, nil)) == 0 &&
+		len(warnings.OfOverrides(stored.Policy, changes)) == 0
 }
 
 // deniesMany reports whether a change denies a pattern or a network.

@@ -6,6 +6,7 @@ import (
 	"io"
 	"iter"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -21,8 +22,11 @@ import (
 func newOverrideList(a *cli.App) *cobra.Command {
 	var plan string
 	cmd := &cobra.Command{
-		Use:         "list POLICY",
-		Short:       "List a policy's overrides and bans",
+		Use:   "list POLICY",
+		Short: "List a policy's overrides and bans",
+		Long: `List each key, pattern and network with its layers, from the top down: actions, boosts, trial,
+contract and plan. The other columns describe the top layer. To see what each layer contributes to
+a key's limits, use 'rlstore explain'.`,
 		Aliases:     []string{"ls"},
 		Example:     `  rlstore policy override list api`,
 		Annotations: cli.NeedsRole(api.RoleRead),
@@ -37,13 +41,15 @@ func newOverrideList(a *cli.App) *cobra.Command {
 				warnAboutUnknownPlan(ctx, a, c, name, plan)
 			}
 			answer := map[string]any{"policy": name, "overrides": []any{}, "bans": []any{}}
-			lists := map[string]iter.Seq[api.Override]{"overrides": unpacked(others), "bans": slices.Values(bans)}
+			lists := map[string]iter.Seq[api.Override]{
+				"overrides": forJSON(unpacked(others)), "bans": slices.Values(bans),
+			}
 			return cli.PrintLong(a, answer, lists, func(w io.Writer) {
-				writeRows(w, bans, lists["overrides"], lists["bans"])
+				writeRows(w, bans, unpacked(others), lists["bans"])
 			})
 		}),
 	}
-	cmd.Flags().StringVar(&plan, "plan", "", "list only the keys of this `plan`")
+	cmd.Flags().StringVar(&plan, "plan", "", "list only the keys that have this `plan` in any layer")
 	return cmd
 }
 
@@ -69,7 +75,7 @@ func readListing(ctx context.Context, c *client.Client, name, plan string) ([]*p
 	var others packedList
 	hasPlan := func(layer *api.Override) bool { return plan == "" || layer.Plan == plan }
 	bans, err := readStored(ctx, c, name, "", func(o *api.Override) bool {
-		if !overrides.IsBan(o) && slices.ContainsFunc(overrides.Of(o), hasPlan) {
+		if !overrides.IsBan(o) && firstLayer(o, hasPlan) != nil {
 			others.add(*o)
 		}
 		return overrides.IsBan(o)
@@ -84,6 +90,34 @@ func readListing(ctx context.Context, c *client.Client, name, plan string) ([]*p
 		}
 	}
 	return others.rows, slices.DeleteFunc(bans, func(ban api.Override) bool { return !isNeeded[ban.ID()] }), nil
+}
+
+// forJSON gives each stack the limits that a request would have, so that 'override set -f' can read the output.
+func forJSON(stacks iter.Seq[api.Override]) iter.Seq[api.Override] {
+	return func(yield func(api.Override) bool) {
+		stacks(func(o api.Override) bool { return yield(withPlainLimits(o)) })
+	}
+}
+
+// withPlainLimits is like [api.Override.Plain], but keeps the kinds.
+func withPlainLimits(o api.Override) api.Override {
+	o.Limits = api.PlainLimits(o.Limits)
+	if o.Then != nil {
+		o.Then = new(withPlainLimits(*o.Then))
+	}
+	if o.Replaced != nil {
+		o.Replaced = slices.Collect(forJSON(slices.Values(o.Replaced)))
+	}
+	return o
+}
+
+// describeLayers describes each layer of a stack, with its end.
+func describeLayers(stack *api.Override) string {
+	var texts []string
+	for _, layer := range overrides.Of(stack) {
+		texts = append(texts, describe.Layer(layer))
+	}
+	return strings.Join(texts, "; then ")
 }
 
 // writeOverrides writes a table of overrides and bans.

@@ -33,12 +33,10 @@ type overrideSetOptions struct {
 
 	files   []string
 	network string
-	tag     tagFlag
 	limits  []string
 	action  string
 	ttl     string
 	until   string
-	merge   bool
 
 	plan, startsOn, then string
 }
@@ -47,39 +45,37 @@ func newOverrideSet(a *cli.App) *cobra.Command {
 	var o overrideSetOptions
 	cmd := &cobra.Command{
 		Use:   "set POLICY [KEY]",
-		Short: "Assign a plan or custom limits to keys or a network, or allow, deny or ban them",
-		Long: `Give a key custom limits, which replace all of the policy's limits. A limit looks like this:
---limit name=burst,rate=100,per=1s,burst=200
+		Short: "Give keys or a network a plan, a trial, a contract or a boost, or allow, deny or ban them",
+		Long: `A key has a plan, which a trial can cover. On top lie changes to named limits: a permanent contract
+and temporary boosts. An allow, deny or ban covers all of this and erases nothing. This command
+writes one layer, and says which others that has ended.
 
-With --merge, only the specified fields of the specified limits change, and the key keeps everything
-else, such as its plan's overage. If the key is on a plan, a merge needs --ttl or --until.
+  --plan            Assigns one of the policy's plans, and ends a trial, an allow and a deny.
+                    Another plan also ends the contract, and an empty one the boosts too.
+  --plan --ttl      Starts a trial, and ends an allow and a deny. With --then, it sets the plan and
+                    its successor instead. To downgrade after the paid period, use --until renewal.
+  --limit           Adds to the contract, and ends an allow and a deny.
+  --limit --ttl     Replaces the boosts of these limits.
+  --action          Allows every take without charging it, or denies every take. No other override
+                    can replace or bypass a ban.
 
---plan assigns one of the policy's plans instead. Without --starts-on, the key keeps its billing day.
-When an override with --ttl or --until expires, the key reverts to its plan or switches to the plan
-given by --then. To downgrade at the end of the paid period, use --until renewal.
-
---action allow allows every take without charging it. --action deny and --limit rate=0 deny
-every take, except that on a limit with credits, rate=0 only means that there is no allowance.
-Only a plan can close one limit and leave the others open.
-
---action ban also denies every take, but no other override can replace or bypass it. It lasts until
-its --ttl expires or you run 'rlstore policy override rm --action ban'. The key keeps its plan.
+--until can replace --ttl. Without --starts-on, the key keeps its billing day. A limit looks like
+name=burst,rate=500. Omitted fields and other limits follow the plan and the policy, and rate=0
+closes the limit. The name is optional if the policy has only one limit.
 
 KEY can be a pattern with a single trailing '*', such as 'vip:*'. --network matches keys that are
-addresses or networks within it. An exact key takes precedence, followed by the smallest network and
-then the longest pattern. A ban takes precedence over all of them. --tag acme stands for the pattern
-'{acme}*', which covers all of that customer's keys, including future ones.
+addresses or networks within it. A key starts from its narrowest plan or trial, and gets the changes
+from there on: the longest pattern, the smallest network, and then the key itself. --tag acme stands
+for the pattern '{acme}*', which covers all of that customer's keys, including future ones.
 
 With -f, overrides are read from a YAML file with the fields key or network, limits or action
 or plan, starts_on, reason, ttl or until, and then. Separate multiple overrides with "---".
 With -f and --action, the file is a block list with one address or network per line, in a table
 column or in JSON. Comments start with # or ;. An IPv6 address in the list bans its whole /64.
 
-Unless you pass --force, nothing changes if custom limits leave out a quota, no caller would match the
-key, or a ban covers an exempt network. In a terminal, the command also prompts for confirmation if
-the change would stop billing a key, end a trial, cancel a pending plan change, replace custom limits,
-or change when an earlier merge expires.`,
-		Example: `  rlstore policy override set api acme --merge --limit name=burst,rate=500 --ttl 7d
+Unless you pass --force, nothing changes if the write probably isn't what you mean, for example if
+no caller would match the key, a deny would hide the boost, or a ban covers an exempt network.`,
+		Example: `  rlstore policy override set api acme --limit name=burst,rate=500 --ttl 7d
   rlstore policy override set api 'vip:*' --limit rate=1000,per=1s --ttl 24h
   rlstore policy override set api acme --plan pro --starts-on 17
   rlstore policy override set api --tag acme --plan pro
@@ -95,9 +91,9 @@ or change when an earlier merge expires.`,
 	o.Register(cmd)
 	cli.RegisterForce(cmd, &o.Force)
 	o.confirmation.Register(cmd)
-	o.tag.register(cmd)
-	cmd.Flags().BoolVar(&o.merge, "merge", false, "change only the fields specified in --limit")
-	cmd.Flags().StringArrayVar(&o.limits, "limit", nil, "a `limit`, such as rate=100,per=1s; can be repeated")
+	cmd.Flags().Bool("merge", false, "ignored, because every --limit changes only its own fields")
+	cmd.Flags().Lookup("merge").Hidden = true
+	cmd.Flags().StringArrayVar(&o.limits, "limit", nil, "a changed `limit`, such as name=burst,rate=500; can be repeated")
 	cmd.Flags().StringVar(&o.action, "action", "", "`action` for every take, instead of --limit: allow, deny or ban")
 	cmd.Flags().StringVar(&o.plan, "plan", "", "a `plan` of the policy, instead of --limit")
 	cmd.Flags().StringVar(&o.startsOn, "starts-on", "", "with --plan: the key's billing `day` of the month, 1 to 31")
@@ -107,7 +103,7 @@ or change when an earlier merge expires.`,
 	cmd.Flags().StringVar(&o.until, "until", "", "instead of --ttl: a date and `time`, or renewal for the end of the key's billing period")
 	cmd.Flags().StringArrayVarP(&o.files, "file", "f", nil,
 		"`file` of overrides (or of networks, with --action); - is standard input; can be repeated")
-	return a.AcceptAddress(cmd)
+	return cli.AcceptTag(a.AcceptAddress(cmd), "*")
 }
 
 func (o *overrideSetOptions) isTemporary() bool { return o.ttl != "" || o.until != "" }
@@ -119,9 +115,6 @@ func (o *overrideSetOptions) overrides(a *cli.App, args []string, parser policyd
 	}
 	if o.plan != "" || o.startsOn != "" || o.then != "" {
 		return nil, cli.Usagef("-f can't be combined with --plan, --starts-on or --then; put them in the file")
-	}
-	if o.merge {
-		return nil, cli.Usagef("-f can't be combined with --merge; give the overrides in the file merge: true")
 	}
 	namesTarget := len(args) > 1 || o.network != ""
 	if namesTarget || len(o.limits) > 0 || o.isTemporary() && o.action == "" {
@@ -164,7 +157,6 @@ func (o *overrideSetOptions) fromFiles(a *cli.App, parser policydoc.OverridesOf)
 			return nil, repeated
 		}
 		all.rows, earlier = append(all.rows, list.rows...), append(earlier, list.index())
-		all.hasMerge = all.hasMerge || list.hasMerge
 	}
 	return all, nil
 }
@@ -224,9 +216,6 @@ func (o *overrideSetOptions) fromFlags(args []string, parser policydoc.Overrides
 	if len(limits) > 0 {
 		doc["limits"] = limits
 	}
-	if o.merge {
-		doc["merge"] = true
-	}
 	if o.then != "" {
 		doc["then"] = map[string]string{"plan": o.then}
 	}
@@ -274,10 +263,6 @@ func parseLimitFlag(text string) (map[string]any, error) {
 }
 
 func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args []string) error {
-	args, err := o.tag.expand(cmd, args)
-	if err != nil {
-		return err
-	}
 	_, namesAnonymous := api.CutAnonymous(args[0])
 	args[0] = policyOfOverrides(a, args[0])
 	connect := sync.OnceValues(func() (*client.Client, error) { return a.Connect(cmd.Context()) })
@@ -315,25 +300,27 @@ func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args 
 	if len(args) > 1 {
 		a.WarnIfSecret(cmd.Context(), c, args[0], args[1])
 	}
-	if o.merge && len(args) > 1 {
+	if len(o.limits) > 0 && len(args) > 1 {
 		all.rows[0].name = a.ChooseKey(all.rows[0].name, cli.InPolicy(cmd.Context(), c, args[0]))
 	}
 	load := overrideLoad{app: a, client: c, policy: args[0], options: o.EditOptions, list: all}
 	current, _ := c.Policy(cmd.Context(), args[0]) // the warnings that need its limits can be left out
 	current.Name = args[0]
-	list, positions, neighbors, readErr := lookUpNeighbors(cmd.Context(), c, &current, all)
+	cluster, _ := c.Cluster(cmd.Context()) // without its format, only the node applies the newest rules
+	format := cluster.Format.Active
+	list, positions, neighbors, readErr := lookUpNeighbors(cmd.Context(), c, &current, format, all)
 	changes := lookUpChanges(cmd.Context(), c, args[0], list, neighbors)
-	if !o.Force && current.Limits != nil { // otherwise, the write itself says what is wrong
-		if readErr != nil {
-			return readErr
-		}
-		if err := checkOverrides(cmd.Context(), c, &current, list, neighbors); err != nil {
-			return err
+	if current.Limits != nil { // otherwise, the write itself says what is wrong
+		if readErr == nil {
+			err = checkOverrides(cmd.Context(), c, &current, format, list, neighbors, o.Force)
+		} else if !o.Force {
+			err = readErr
 		}
 	}
-	exemptions := exemptionWarning(args[0], list, neighbors)
-	err = confirmLosses(a, &o.confirmation, exemptions)
 	if err != nil {
+		return err
+	}
+	if err := confirmLosses(a, &o.confirmation, exemptionWarning(args[0], list, neighbors)); err != nil {
 		return err
 	}
 	loadErr := load.run(cmd.Context()) // the overrides stored before it are still printed
@@ -345,11 +332,12 @@ func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args 
 	if len(changes) > maxSinglePuts || slices.ContainsFunc(changes, deniesMany) {
 		noteNeighbors(changes, afterWrites(neighbors, list[:done]))
 	}
-	if len(load.stored) > 0 && o.Author != "" && load.stored[0].Author != o.Author {
+	isByAuthor := func(layer *api.Override) bool { return layer.Author == o.Author }
+	if len(load.stored) > 0 && o.Author != "" && firstLayer(&load.stored[0], isByAuthor) == nil {
 		fmt.Fprintln(a.Stderr, "note: --author has no effect, because the history names the access token")
 	}
 	warnAboutOverrides(a.Stderr, &current, changes)
-	load.warnAboutBatches()
+	load.warnAboutEnded()
 	return errors.Join(loadErr, load.print(cmd.Context()))
 }
 

@@ -8,26 +8,19 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
 )
 
 // packedList holds overrides in about 80 bytes each. A million of them would take 300 MiB as an []api.Override.
 type packedList struct {
 	rows   []*packedRow
 	shared map[string]string // recent texts, so that equal ones are stored once
-
-	hasMerge bool
 }
 
 type packedRow struct {
 	name   string // see nameOf
 	text   string // the other fields, as JSON
 	stored string // the text of the override that it replaces, if that is known
-}
-
-// packedFields includes the field that an override's own JSON leaves out.
-type packedFields struct {
-	api.Override
-	Fields []map[string]any `json:",omitempty"`
 }
 
 // nameOf encodes an id so that a pattern's prefix sorts right before the keys that it matches. Keys contain no NUL.
@@ -45,7 +38,6 @@ func packed(list []api.Override, err error) (*packedList, error) {
 func (l *packedList) add(list ...api.Override) {
 	for _, o := range list {
 		l.rows = append(l.rows, &packedRow{name: nameOf(o.ID()), text: l.pack(o)})
-		l.hasMerge = l.hasMerge || o.Merge
 	}
 }
 
@@ -55,7 +47,7 @@ func (l *packedList) pack(o api.Override) string {
 		l.shared = map[string]string{}
 	}
 	o.Key, o.Network = "", ""
-	encoded, _ := json.Marshal(packedFields{o, o.LimitFields}) // only strings and numbers
+	encoded, _ := json.Marshal(o) // only strings and numbers
 	text := cmp.Or(l.shared[string(encoded)], string(encoded))
 	l.shared[text] = text
 	return text
@@ -63,14 +55,12 @@ func (l *packedList) pack(o api.Override) string {
 
 // unpack returns the override that has r's name and one of its texts.
 func (r *packedRow) unpack(text string) api.Override {
-	var p packedFields
-	dec := json.NewDecoder(strings.NewReader(text))
-	dec.UseNumber()
-	_ = dec.Decode(&p) // pack has encoded it
+	var o api.Override
+	_ = json.Unmarshal([]byte(text), &o) // pack has encoded it
 	key, rest, _ := strings.Cut(r.name, "\x00")
 	network, _, _ := strings.Cut(rest, "\x00")
-	p.Key, p.Network, p.LimitFields = key, network, p.Fields
-	return p.Override
+	o.Key, o.Network = key, network
+	return o
 }
 
 func unpacked(rows []*packedRow) iter.Seq[api.Override] {
@@ -111,6 +101,12 @@ func (x rowIndex) get(id api.OverrideID) *packedRow {
 		return rest[0]
 	}
 	return nil
+}
+
+// hasTwinOf reports whether o is for {acme} and a row is for {acme}*, or the reverse.
+func (x rowIndex) hasTwinOf(o *api.Override) bool {
+	twin, ok := overrides.Twin(o.ID())
+	return ok && x.get(twin) != nil
 }
 
 // mayCoverOthers reports whether o may match the keys of a row with another name.

@@ -10,12 +10,12 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
-	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policy/describe"
 	"github.com/rlstore/rlstore/internal/policy/hazards"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/policy/policydoc"
 	"github.com/rlstore/rlstore/internal/policy/warnings"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // plan is what it takes to make the cluster match the files. diff prints it, and apply carries it out.
@@ -26,7 +26,10 @@ type plan struct {
 	overrides [][]warnings.Change
 	stored    [][]api.Override // see [storedForFile]; nil if the file has no list of overrides
 
+	format  uint8 // of the cluster
 	hazards []hazards.Hazard
+	// The policies whose edit a node would refuse only because of contracts that the same file replaces.
+	isForced map[string]bool
 
 	doomed           []api.Policy // --prune deletes them
 	unusedNamespaces []string     // of --prune
@@ -38,8 +41,11 @@ const maxSingleReads = 20
 // newPlan compares docs with the cluster. It reads a policy before its overrides, so if they change in between, the
 // policy's revision is out of date and apply notices.
 func newPlan(ctx context.Context, c *client.Client, docs []policydoc.Doc, prune *pruneOptions) (*plan, error) {
-	p := &plan{docs: docs}
-	var err error
+	cluster, err := c.Cluster(ctx)
+	if err != nil {
+		return nil, err
+	}
+	p := &plan{docs: docs, format: cluster.Format.Active, isForced: map[string]bool{}}
 	var list api.PolicyList
 	if prune.enabled || len(docs) > maxSingleReads {
 		if list, err = c.Policies(ctx); err != nil {
@@ -50,7 +56,7 @@ func newPlan(ctx context.Context, c *client.Client, docs []policydoc.Doc, prune 
 	for _, old := range list.Policies {
 		listed[old.Name] = old
 	}
-	for _, d := range docs {
+	for i, d := range docs {
 		var stored []api.Override
 		var err error
 		old, isListed := listed[d.Policy.Name]
@@ -63,7 +69,7 @@ func newPlan(ctx context.Context, c *client.Client, docs []policydoc.Doc, prune 
 		if err != nil && !errors.Is(err, client.ErrUnknownPolicy) {
 			return nil, cli.WithSubject("policy "+d.Policy.Name, err)
 		}
-		changes := compareOverrides(stored, d.Overrides)
+		changes := p.entries(i).changes(stored)
 		noteNeighbors(changes, leftAlone(stored, d.Overrides))
 		p.before, p.overrides, p.stored = append(p.before, old), append(p.overrides, changes), append(p.stored, stored)
 	}
@@ -79,6 +85,8 @@ func newPlan(ctx context.Context, c *client.Client, docs []policydoc.Doc, prune 
 	return p, err
 }
 
+func (p *plan) entries(i int) fileEntries { return fileEntries{&p.docs[i], nil, formats.Terms.In(p.format)} }
+
 // storedForFile returns the stored overrides and bans, except for those that have no bearing on d's list.
 func storedForFile(ctx context.Context, c *client.Client, d *policydoc.Doc) ([]api.Override, error) {
 	var listed packedList
@@ -87,38 +95,11 @@ func storedForFile(ctx context.Context, c *client.Client, d *policydoc.Doc) ([]a
 	}
 	index, denies := listed.index(), overrides.NewIndex(d.Overrides, api.ActionDeny)
 	return readStored(ctx, c, d.Policy.Name, "", func(o *api.Override) bool {
-		if base := overrides.Permanent(o); base != nil && (base.FromFile || isDrift(base)) {
+		if firstLayer(o, isFromFile) != nil || isDrift(overrides.Permanent(o)) {
 			return true
 		}
 		return index.get(o.ID()) != nil || isNeighbor(o, index, denies)
 	})
-}
-
-// belongsInFile reports whether a file has set o, or should list it. o may be nil.
-func belongsInFile(o *api.Override) bool { return o != nil && isFromFile(o) || hasUnknownOwner(o) }
-
-// compareOverrides returns the changes that make wanted the only overrides from a file.
-//
-// A temporary override stays, unless wanted has its key and something else lies beneath it. No write goes beneath a temporary
-// override, so if that one stayed, the key would lack the file's after it expired, although diff had found no changes.
-func compareOverrides(stored, wanted []api.Override) (changes []warnings.Change) {
-	unlisted := byID(stored)
-	for i := range wanted {
-		o, id := &wanted[i], wanted[i].ID()
-		old := unlisted[id]
-		delete(unlisted, id)
-		base := overrides.Permanent(old)
-		isAdopted := hasUnknownOwner(old) // not beneath a temporary override
-		if base == nil || !fulfills(base, o) || isAdopted {
-			changes = append(changes, warnings.Change{ID: id, Old: old, New: o, Day: overrides.BillingDay(old)})
-		}
-	}
-	for i := range stored {
-		if old := unlisted[stored[i].ID()]; old != nil && isFromFile(old) {
-			changes = append(changes, warnings.Change{ID: old.ID(), Old: old})
-		}
-	}
-	return changes
 }
 
 func byID(list []api.Override) map[api.OverrideID]*api.Override {
@@ -127,22 +108,6 @@ func byID(list []api.Override) map[api.OverrideID]*api.Override {
 		index[list[i].ID()] = &list[i]
 	}
 	return index
-}
-
-// fulfills reports whether a permanent layer needs no change to match a file's override.
-func fulfills(base, wanted *api.Override) bool {
-	if overrides.IsBan(base) && !base.FromFile { // a write would make it the file's, and a later apply could then lift it
-		return true
-	}
-	return overrides.HaveSameEffect(base, wanted) && base.StartsOn == wanted.StartsOn && base.Reason == wanted.Reason
-}
-
-// isFromFile reports whether apply removes an override that the file's list lacks.
-func isFromFile(o *api.Override) bool { return o.FromFile && !overrides.IsTemporary(o) }
-
-// hasUnknownOwner reports whether o is permanent limits or an action that no file is known to have set. o may be nil.
-func hasUnknownOwner(o *api.Override) bool {
-	return o != nil && !o.FromFile && !overrides.IsTemporary(o) && !policy.IsPlanOrBan(o)
 }
 
 // isDrift reports whether apply would keep an allow that the file's list should probably have, because it lifts the
@@ -170,6 +135,7 @@ func (p *plan) noteDrift(w io.Writer, i int) {
 	fmt.Fprintf(w, "note: policy %s has %s that the file doesn't list. They stay, because no file has set them. "+
 		"List them in the file, or remove them:\n", name, describe.Count(len(ids), "override", "overrides"))
 	for _, id := range ids[:min(len(ids), maxOverrideWarnings)] {
+		id.Action = api.ActionAllow
 		fmt.Fprintln(w, " ", describe.RemoveCommand(name, id))
 	}
 }
@@ -193,8 +159,7 @@ func (p *plan) warn(w io.Writer) (mustConfirm string, mayUndo bool) {
 			warnAboutUndoneOverrides(w, &p.before[i], &d, p.overrides[i])
 		}
 		warnAboutOverrides(w, &d.Policy, p.affectedOverrides(i))
-		mayUndo = warnAboutTemporary(w, d.Policy.Name, p.overrides[i]) || mayUndo
-		noteWhatStays(w, &d, p.stored[i])
+		noteWhatStays(w, p.entries(i), p.stored[i])
 		p.noteDrift(w, i)
 	}
 	for _, ns := range p.unusedNamespaces {
@@ -209,7 +174,7 @@ func (p *plan) losses() (texts []string) {
 		if p.before[i].Revision != 0 {
 			texts = append(texts, textsOf(warnings.DroppedByEdit(&p.before[i], &d.Policy))...)
 		}
-		written, _ := splitChanges(p.overrides[i])
+		written, _ := p.entries(i).split(p.overrides[i])
 		remaining := slices.Concat(d.Overrides, leftAlone(p.stored[i], d.Overrides))
 		texts = append(texts, exemptionWarning(d.Policy.Name, written, remaining))
 	}
@@ -229,36 +194,27 @@ func noteRemovals(w io.Writer, policy string, changes []warnings.Change) {
 	}
 }
 
-// warnAboutTemporary warns if changes replace temporary overrides, and reports whether they do. A temporary ban stays beneath the
-// file's.
-func warnAboutTemporary(w io.Writer, policy string, changes []warnings.Change) bool {
-	var replaced []string
-	for _, c := range changes {
-		if c.Old != nil && overrides.IsTemporary(c.Old) && !overrides.IsBan(c.Old) {
-			replaced = append(replaced, c.ID.String())
-		}
-	}
-	if len(replaced) > 0 {
-		fmt.Fprintf(w, "warning: policy %s: the file replaces the temporary %s for %s\n",
-			policy, describe.Plural(len(replaced), "override", "overrides"), describe.Some(replaced))
-	}
-	return len(replaced) > 0
-}
-
 // noteWhatStays names the keys for which the cluster will differ from the file, although the plan doesn't change them.
-func noteWhatStays(w io.Writer, d *policydoc.Doc, stored []api.Override) {
+func noteWhatStays(w io.Writer, d fileEntries, stored []api.Override) {
 	listed := byID(d.Overrides)
-	var covered, unlisted, bans []string
+	var covered, unlisted, denied, bans []string
 	for i := range stored {
-		o := &stored[i]
-		switch base, wanted := overrides.Permanent(o), listed[o.ID()]; {
-		case base == nil:
-		case wanted == nil && overrides.IsTemporary(o) && isFromFile(base):
-			unlisted = append(unlisted, o.ID().String())
-		case wanted != nil && overrides.IsTemporary(o) && fulfills(base, wanted):
-			covered = append(covered, o.ID().String())
-		case wanted != nil && overrides.IsBan(o) && !o.FromFile:
-			bans = append(bans, o.ID().String())
+		stack := &stored[i]
+		entry, name := listed[stack.ID()], stack.ID().String()
+		if entry == nil {
+			if !d.hasLayers && firstLayer(stack.Then, isFromFile) != nil {
+				unlisted = append(unlisted, name)
+			}
+			continue
+		}
+		switch layer := layerOfEntry(stack, entry); {
+		case !d.fulfills(layer, entry):
+		case layer != stack:
+			covered = append(covered, name)
+		case overrides.IsBan(layer) && !layer.FromFile:
+			bans = append(bans, name)
+		case layer.Action != entry.Action && len(entry.Limits) < len(d.Policy.Limits):
+			denied = append(denied, name)
 		}
 	}
 	note := func(text string, names []string) {
@@ -266,8 +222,10 @@ func noteWhatStays(w io.Writer, d *policydoc.Doc, stored []api.Override) {
 			fmt.Fprintf(w, "note: policy %s: %s: %s\n", d.Policy.Name, text, describe.Some(names))
 		}
 	}
-	note("a temporary override takes precedence over the one in the file", covered)
-	note("an unlisted override lies beneath a temporary one, and apply can remove it only after that expires", unlisted)
+	note("another override takes precedence over the one in the file", covered)
+	note("the file's rate 0 is stored as a deny; to close only that limit, remove the deny and apply again", denied)
+	note("an unlisted override lies beneath a temporary one, and stays until that expires or the upgrade is "+
+		"finalized", unlisted)
 	note("someone else has already set a ban that the file lists, so removing it from the file won't lift it", bans)
 }
 

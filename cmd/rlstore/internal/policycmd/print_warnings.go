@@ -31,6 +31,17 @@ func warnAboutOverrides(w io.Writer, p *api.Policy, changes []warnings.Change) {
 	}
 }
 
+// warnAboutReplaced names the layers that writes have ended. list has the first of total.
+func warnAboutReplaced(w io.Writer, list []api.Override, total int) {
+	list = list[:min(len(list), maxOverrideWarnings)]
+	for i := range list {
+		printWarnings(w, []warnings.Warning{warnings.Replaced(&list[i])})
+	}
+	if more := total - len(list); more > 0 {
+		fmt.Fprintf(w, "warning: this replaces %d more\n", more)
+	}
+}
+
 func textsOf(list []warnings.Warning) (texts []string) {
 	for _, warning := range list {
 		texts = append(texts, warning.ForCommandLine())

@@ -18,7 +18,6 @@ import (
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policy/describe"
-	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/util/safetext"
 )
 
@@ -84,8 +83,10 @@ func newGet(a *cli.App) *cobra.Command {
 			var list packedList
 			if withOverrides {
 				err = eachStored(ctx, c, p.Name, "", func(o *api.Override) {
-					if base := overrides.Permanent(o); belongsInFile(base) {
-						list.add(*base)
+					if layer := exportedLayer(o); layer != nil {
+						alone := *layer
+						alone.Then = nil
+						list.add(alone)
 					}
 				})
 			}
@@ -96,7 +97,7 @@ func newGet(a *cli.App) *cobra.Command {
 		}),
 	}
 	cmd.Flags().BoolVar(&withOverrides, "overrides", false,
-		"also list the overrides that have no ttl, except plans and bans not set by a file")
+		"also list each key's override from a file, or else its permanent allow or its contract")
 	return cmd
 }
 
@@ -118,7 +119,7 @@ type fileOverride struct {
 }
 
 func asInFile(o *api.Override) fileOverride {
-	return fileOverride{o.Key, o.Network, o.Limits, o.Plan, o.StartsOn, o.Action, o.Reason}
+	return fileOverride{o.Key, o.Network, api.PlainLimits(o.Limits), o.Plan, o.StartsOn, o.Action, o.Reason}
 }
 
 // printPolicyFile prints a policy, followed by its overrides if it has a list of them.
@@ -182,7 +183,7 @@ func policyYAML(p policyFile) ([]byte, error) {
 func withoutDefaultBursts(limits []api.Limit) []api.Limit {
 	limits = slices.Clone(limits)
 	for i, l := range limits {
-		if l.Burst == l.Rate {
+		if l.Burst == l.Rate && l.Per != 0 { // a change without per inherits its burst
 			limits[i].Burst = 0
 		}
 	}
@@ -198,7 +199,8 @@ func setYAMLStyle(n *yaml.Node, depth int) {
 	}
 	if n.Kind == yaml.MappingNode && depth > 1 {
 		n.Style = yaml.FlowStyle
-		showZeroRate(n)
+		const changeDepth = 4 // overrides[i].limits[j]
+		showZeroRate(n, depth == changeDepth)
 	}
 	for _, c := range n.Content {
 		setYAMLStyle(c, depth+1)
@@ -206,12 +208,13 @@ func setYAMLStyle(n *yaml.Node, depth int) {
 }
 
 // showZeroRate adds the rate that JSON omits to a mapping that is a limit without an allowance.
-func showZeroRate(n *yaml.Node) {
+func showZeroRate(n *yaml.Node, isChange bool) {
 	has := map[string]bool{}
 	for field := range slices.Chunk(n.Content, 2) {
 		has[field[0].Value] = true
 	}
-	if has["name"] && !has["rate"] && !has["burst"] && !has["max"] {
+	inheritsRate := isChange && !(has["per"] && has["credits"])
+	if has["name"] && !has["rate"] && !has["burst"] && !has["max"] && !inheritsRate {
 		n.Content = slices.Insert(n.Content, min(4, len(n.Content)), // after the name and the algorithm
 			&yaml.Node{Kind: yaml.ScalarNode, Value: "rate"}, &yaml.Node{Kind: yaml.ScalarNode, Value: "0"})
 	}
@@ -229,6 +232,9 @@ func newHistory(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			for i, r := range list.Revisions {
+				list.Revisions[i].Limits = api.PlainLimits(r.Limits)
+			}
 			return a.Print(list, func(w io.Writer) {
 				cli.WriteRow(w, "REVISION", "AT", "AUTHOR", "CHANGE", "REASON")
 				for _, r := range list.Revisions {
@@ -242,16 +248,17 @@ func newHistory(a *cli.App) *cobra.Command {
 func changeText(r *api.PolicyRevision) string {
 	id := api.OverrideID{Key: r.Override, Network: r.Network}
 	switch {
-	case r.Limits != nil:
-		return fmt.Sprintf("%s: %s, %s", r.Change, id, describe.Limits(r.Limits))
+	case r.Limits != nil, r.Plan != "", r.Action != "":
+		layer := api.Override{Kind: r.Kind, Limits: r.Limits, Plan: r.Plan, Action: r.Action}
+		return fmt.Sprintf("%s: %s, %s", r.Change, id, describe.Effect(&layer))
+	case r.Kind == api.KindFile:
+		return fmt.Sprintf("%s: %s, the entry of a file", r.Change, id)
+	case r.Kind != "" && r.Kind != api.KindAction:
+		return fmt.Sprintf("%s: %s, %s", r.Change, id, r.Kind)
 	case r.RevertedTo > 0:
 		return fmt.Sprintf("%s to %d: %s", r.Change, r.RevertedTo, policySummary(r.Document))
 	case r.Document != nil:
 		return fmt.Sprintf("%s: %s", r.Change, policySummary(r.Document))
-	case r.Plan != "":
-		return fmt.Sprintf("%s: %s, plan %s", r.Change, id, r.Plan)
-	case r.Action != "":
-		return fmt.Sprintf("%s: %s, %s", r.Change, id, r.Action)
 	case r.Expired > 0:
 		return fmt.Sprintf("%s: %d", r.Change, r.Expired)
 	case r.Change == api.OverridesEdited:

@@ -52,8 +52,11 @@ func (c *Candidate) catalog(start, end time.Time) (*catalogfsm.View, error) {
 	overrides := slices.Clone(c.Overrides)
 	for i := range overrides {
 		o := &overrides[i]
-		if o.Limits = withoutPermits(o.Limits); len(o.Limits) == 0 && o.Action == "" && o.Plan == "" {
-			o.Limits, o.Action = nil, api.ActionAllow
+		o.Limits = slices.Clone(o.Limits)
+		for j, change := range o.Limits {
+			if wire.TraitsOf(change).Permits { // even an empty contract takes its keys out of a wider action
+				o.Limits[j] = api.Limit{Name: change.Name}
+			}
 		}
 	}
 	for some := range slices.Chunk(overrides, api.MaxOverrideEdit) {

@@ -1,0 +1,173 @@
+package policycmd
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
+	"github.com/rlstore/rlstore/internal/policy/policydoc"
+	"github.com/rlstore/rlstore/internal/policy/warnings"
+)
+
+// A file has at most one entry for each target, and one for its ban. The entry is one permanent layer of the target's
+// stack. The other layers belong to someone else.
+
+// firstLayer returns the first layer of a stack that matches, or nil.
+func firstLayer(stack *api.Override, matches func(*api.Override) bool) *api.Override {
+	for stack != nil && !matches(stack) {
+		stack = stack.Then
+	}
+	return stack
+}
+
+// onlyLayers returns a stack with copies of the layers that match, or nil.
+func onlyLayers(stack *api.Override, matches func(*api.Override) bool) *api.Override {
+	if stack = firstLayer(stack, matches); stack != nil {
+		stack = new(*stack)
+		stack.Then = onlyLayers(stack.Then, matches)
+	}
+	return stack
+}
+
+// isFromFile reports whether apply removes a layer that the file's list lacks.
+func isFromFile(o *api.Override) bool { return o.FromFile && !overrides.IsTemporary(o) }
+
+// hasUnknownOwner reports whether o is a contract or a permanent action that no file is known to have set. o may be nil.
+func hasUnknownOwner(o *api.Override) bool {
+	return o != nil && !o.FromFile && !overrides.IsTemporary(o) && !policy.IsPlanOrBan(o)
+}
+
+// exportedLayer returns the layer of a stack that a saved file lists, or nil. A deny that no file has set is usually a
+// suspension, which the file would bring back after it has been lifted.
+func exportedLayer(stack *api.Override) *api.Override {
+	isAdoptable := func(o *api.Override) bool { return hasUnknownOwner(o) && o.Action != api.ActionDeny }
+	return cmp.Or(firstLayer(stack, isFromFile), firstLayer(stack, isAdoptable))
+}
+
+// layerOfEntry returns the layer of a stack that stands for a file's entry, or nil.
+func layerOfEntry(stack, entry *api.Override) *api.Override {
+	isAlike := func(o *api.Override) bool {
+		return !overrides.IsTemporary(o) && policy.KindOf(o) == policy.KindOf(entry)
+	}
+	return cmp.Or(firstLayer(stack, isFromFile), firstLayer(stack, isAlike))
+}
+
+// fileEntries compares the entries of a file with stored layers.
+type fileEntries struct {
+	*policydoc.Doc
+	AsWritten map[api.OverrideID][]api.Limit
+	hasLayers bool // the cluster is finalized; until then, a write replaces a whole stack, and a removal takes its top
+}
+
+// changes returns what makes the file's entries the only layers from a file. The Old of each has the layers that it ends.
+func (f fileEntries) changes(stored []api.Override) (changes []warnings.Change) {
+	unlisted := byID(stored)
+	for i := range f.Overrides {
+		entry, id := &f.Overrides[i], f.Overrides[i].ID()
+		stack := unlisted[id]
+		delete(unlisted, id)
+		layer := layerOfEntry(stack, entry)
+		isAdopted := layer == stack && hasUnknownOwner(layer) // until finalization, that would end the layers on top
+		if isAdopted || !f.fulfills(layer, entry) {
+			old := f.replacedBy(entry, stack)
+			changes = append(changes, warnings.Change{ID: id, Old: old, New: entry, Day: overrides.BillingDay(old)})
+		}
+	}
+	for i := range stored {
+		stack := &stored[i]
+		if unlisted[stack.ID()] != nil && (f.hasLayers || isFromFile(stack)) {
+			if old := onlyLayers(stack, isFromFile); old != nil {
+				changes = append(changes, warnings.Change{ID: old.ID(), Old: old})
+			}
+		}
+	}
+	return changes
+}
+
+// replacedBy returns the layers of a stack that the write of an entry ends.
+func (f fileEntries) replacedBy(entry, stack *api.Override) *api.Override {
+	if !f.hasLayers && !overrides.IsBan(entry) {
+		return stack
+	}
+	return onlyLayers(stack, func(o *api.Override) bool {
+		staysOnTop := o.Action != "" && overrides.IsTemporary(o)
+		return isFromFile(o) || policy.KindOf(o) == policy.KindOf(entry) && !staysOnTop
+	})
+}
+
+// fulfills reports whether a layer, which may be nil, needs no change to match an entry.
+func (f fileEntries) fulfills(layer, entry *api.Override) bool {
+	switch {
+	case layer == nil:
+		return false
+	case overrides.IsBan(layer) && !layer.FromFile: // a write would make it the file's, and a later apply could lift it
+		return true
+	case layer.Reason != entry.Reason, entry.Plan != "" && layer.StartsOn != entry.StartsOn:
+		return false
+	case overrides.HaveSameEffect(layer, entry):
+		return true
+	case entry.Limits == nil, layer.Then != nil: // format 10 keeps nothing beneath permanent limits
+		return false
+	}
+	asWritten := api.Override{Key: entry.Key, Network: entry.Network, Limits: f.AsWritten[entry.ID()]}
+	return f.isInFormat10(layer, entry) || asWritten.Limits != nil && f.isInFormat10(layer, &asWritten)
+}
+
+// isInFormat10 reports whether a layer is what a cluster with format 10 stores for an entry's limits.
+func (f fileEntries) isInFormat10(layer, entry *api.Override) bool {
+	p := &f.Policy
+	if layer.Action == api.ActionDeny {
+		return !slices.ContainsFunc(entry.Limits, func(change api.Limit) bool { return !closes(p, change) })
+	}
+	parts := policydoc.PartsFor(p, entry.ID())
+	if !policy.IsList(layer.Limits) || f.hasLayers && wouldChange(parts, p, layer, entry) {
+		return false
+	}
+	// Older nodes store only the limits that the entry names.
+	isAlone := func(l, change api.Limit) bool {
+		alone, _ := policy.Changed(api.Limit{Credits: l.Credits}, change)
+		return alone == l
+	}
+	if slices.EqualFunc(layer.Limits, entry.Limits, isAlone) {
+		return true
+	}
+	if list, ok := overrides.CompleteList(p, entry, parts[0].Limits); ok {
+		return slices.Equal(layer.Limits, list)
+	}
+	return slices.ContainsFunc(parts, func(part *api.Policy) bool {
+		return slices.Equal(layer.Limits, overrides.MergedList(p, entry, part.Limits))
+	})
+}
+
+// closes reports whether a change makes its limit deny every take.
+func closes(p *api.Policy, change api.Limit) bool {
+	inPolicy := cmp.Or(policy.LimitNamed(p, change.Name), &change)
+	isEnforced := change.Enforcement != api.EnforcementShadow
+	return change.States("rate") && isEnforced && !change.Overage && !inPolicy.Credits
+}
+
+// wouldChange reports whether an entry would change a limit if the layer were a contract. A response doesn't tell a list
+// from a contract that names the same limits, and an edit such as overage: false must never be skipped.
+func wouldChange(parts []*api.Policy, p *api.Policy, layer, entry *api.Override) bool {
+	return slices.ContainsFunc(parts, func(part *api.Policy) bool {
+		now := policy.Apply(p, part.Limits, layer.Limits, nil)
+		return !slices.Equal(now, policy.Apply(p, now, entry.Limits, nil))
+	})
+}
+
+// split returns the writes and the removals of some changes.
+func (f fileEntries) split(changes []warnings.Change) (put []api.Override, remove []api.OverrideID) {
+	for _, c := range changes {
+		if c.New != nil {
+			put = append(put, *c.New)
+			continue
+		}
+		if f.hasLayers && c.ID.Action != api.ActionBan {
+			c.ID.Kind = api.KindFile
+		}
+		remove = append(remove, c.ID)
+	}
+	return put, remove
+}
