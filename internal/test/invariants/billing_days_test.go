@@ -164,11 +164,12 @@ func TestAMoveOfTheBillingDay(t *testing.T) {
 			a.wantLeft(1000)
 		},
 		"to today begins a new period for an idle key that had lost the limit": func(a account) {
+			a = a.beforeFinalizing()
 			a.withPlans("keep", 0)
 			a.override("plan", "pro")
 			a.goTo(time.January, 10)
 			a.take(4000)
-			a.override("limits", []object{{"name": "other", "rate": 1, "per": "1000h"}})
+			a.putList([]object{{"name": "other", "rate": 1, "per": "1000h"}})
 			a.take(1)
 			a.override("plan", "free", "starts_on", 10)
 			a.advance(2 * day)
@@ -346,6 +347,47 @@ func TestAPlanThatEndsWithItsWindowGivesNothingOfTheNext(t *testing.T) {
 			a.advance(time.Second)
 			a.wantLeft(300)
 			a.wantRows(row{included: 10_000}, row{window: 1, included: 700})
+		},
+		"nor does a boost that ends with it, or the contract": func(a account) {
+			onPro(a)
+			a.override("limits", []object{{"name": "bill", "rate": 15_000}})
+			a.override("limits", []object{{"name": "bill", "rate": 20_000}}, "until", "renewal")
+			a.take(11_000)
+			downgrade(a)
+			a.wantLeft(1000)
+			a.take(1000)
+			a.deny(1)
+			a.advance(time.Second)
+			a.wantRows(row{included: 20_000}, row{window: 1, included: 1000})
+		},
+		"a boost that ends alone leaves the contract": func(a account) {
+			onPro(a)
+			a.override("limits", []object{{"name": "bill", "rate": 15_000}})
+			a.override("limits", []object{{"name": "bill", "rate": 20_000}}, "until", "renewal")
+			a.now = start.Add(window + time.Millisecond)
+			a.wantLeft(15_000)
+		},
+		"a boost that lasts longer stays": func(a account) {
+			onPro(a)
+			a.override("limits", []object{{"name": "bill", "rate": 12_000}}, "ttl", "3h")
+			a.override("plan", "pro", "until", "renewal", "then", object{"plan": "free"})
+			a.now = start.Add(window + time.Millisecond)
+			a.wantLeft(12_000)
+		},
+		"a key's boost ends with the plan of its tag": func(a account) {
+			onPro(a)
+			a.removeOverride()
+			a.account(a.Policy, "{acme}*").override("plan", "pro", "until", "renewal", "then", object{"plan": "free"})
+			a.override("limits", []object{{"name": "bill", "rate": 20_000}}, "until", "renewal")
+			a.now = start.Add(window + time.Millisecond)
+			a.wantLeft(1000)
+		},
+		"a trial ends above a plan that ends later": func(a account) {
+			onPro(a)
+			a.override("plan", "free", "ttl", "5h", "then", object{"plan": "free"})
+			a.override("plan", "pro", "until", "renewal")
+			a.now = start.Add(window + time.Millisecond)
+			a.wantLeft(1000)
 		},
 		"to a debt with credits": func(a account) {
 			onPro(a, "credits", true)

@@ -98,16 +98,18 @@ func TestEachTokenIsPaidInOneWay(t *testing.T) {
 			a.wantLeft(0)
 		},
 		"an override without the limit includes everything": func(a account) {
+			a = a.beforeFinalizing()
 			a.putPolicy(limits(prepaid(100)))
 			a.grant(50)
-			a.override("limits", []object{burst(1000)})
+			a.putList([]object{burst(1000)})
 			a.take(700)
 			a.wantRows(row{included: 700})
 			a.wantCredits(50, 0)
 		},
 		"an override without the limit includes what it would deny": func(a account) {
+			a = a.beforeFinalizing()
 			a.putPolicy(limits(prepaid(100)), "block_for", []string{"10m"})
-			a.override("limits", []object{burst(10)})
+			a.putList([]object{burst(10)})
 			a.take(10)
 			a.deny(10)
 			a.overdraw(30)
@@ -118,9 +120,10 @@ func TestEachTokenIsPaidInOneWay(t *testing.T) {
 			a.wantRows(row{included: 552})
 		},
 		"an override that renames the limit still pays": func(a account) {
+			a = a.beforeFinalizing()
 			a.putPolicy(limits(prepaid(100)))
 			a.grant(50)
-			a.override("limits", []object{renamed(200)})
+			a.putList([]object{renamed(200)})
 			receipt := a.take(230)
 			a.wantRows(row{included: 200, credits: 30})
 			a.refund("receipt", receipt, "cost", 40)
@@ -543,8 +546,9 @@ func TestALimitWithOverageDeniesNothing(t *testing.T) {
 			a.wantRows(row{included: 100, overage: 30})
 		},
 		"in an override": func(a account) {
+			a = a.beforeFinalizing()
 			a.putPolicy(limits(bill(100)))
-			a.override("limits", []object{with(renamed(200), "overage", true)})
+			a.putList([]object{with(renamed(200), "overage", true)})
 			a.take(230)
 			a.wantRows(row{included: 200, overage: 30})
 		},

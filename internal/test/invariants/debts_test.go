@@ -51,10 +51,11 @@ func TestEachWindowPaysADebtWithTheAllowanceThatItHad(t *testing.T) {
 			a.wantRows(row{included: 2000, owed: 18_000})
 		},
 		"a limit that goes and returns pays once": func(a account) {
+			a = a.beforeFinalizing()
 			a.putPolicy(limits(prepaid(100)))
 			a.overdraw(1000)
 			a.idle(1)
-			a.override("limits", []object{burst(5)})
+			a.putList([]object{burst(5)})
 			a.wantCredits(0, 800)
 			a.removeOverride()
 			a.wantCredits(0, 800)
@@ -112,7 +113,17 @@ func TestWhatAnEditTakesOffADebtIsPaidOrOverage(t *testing.T) {
 			a.wantRows(row{included: 110, overage: 90})
 			a.wantLeft(40)
 		},
+		"but a deny keeps the plan": func(a account) {
+			a.putWithPlans(bill(100))
+			a.override("plan", "large")
+			a.commit(a.reserve(10), 2000)
+			a.override("action", "deny")
+			a.wantRows(row{included: 1000, owed: 1000})
+			a.override("plan", "large")
+			a.wantRows(row{included: 1000, owed: 1000})
+		},
 		"a deny instead of the plan": func(a account) {
+			a = a.beforeFinalizing()
 			a.putWithPlans(bill(100))
 			a.override("plan", "large")
 			a.commit(a.reserve(10), 2000)

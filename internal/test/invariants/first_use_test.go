@@ -23,7 +23,7 @@ func spentWindow(t *testing.T, format uint8) account {
 func TestNothingPutsOffTheEndOfAFirstUseWindow(t *testing.T) {
 	for name, step := range map[string]func(a account){
 		"an override": func(a account) {
-			a.override("limits", []object{{"name": "bill", "rate": 100, "per": "5h"}})
+			a.putList([]object{{"name": "bill", "rate": 100, "per": "5h"}})
 			a.take(2)
 			a.removeOverride()
 		},
@@ -53,7 +53,7 @@ func TestAFirstUseWindowAlsoEndsDuringAnOverride(t *testing.T) {
 	} {
 		for _, lasts := range []time.Duration{2 * time.Hour, 12 * time.Hour} {
 			a := spentWindow(t, 9)
-			a.override("limits", []object{meanwhile})
+			a.putList([]object{meanwhile})
 			a.wantLeft(55)
 			a.advance(lasts)
 			a.take(2)

@@ -17,9 +17,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/httpapi"
+	"github.com/rlstore/rlstore/internal/policy/policydoc"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/limiter/guard"
 	"github.com/rlstore/rlstore/limiter/memnode"
@@ -161,6 +164,38 @@ func (a account) override(fields ...any) {
 	call[any](a.store, "PUT /v1/policies/"+a.Policy+"/overrides?force=true", with(object{"key": a.Key}, fields...))
 }
 
+// beforeFinalizing returns the same account in a new store of format 10.
+func (a account) beforeFinalizing() account { return newStore(a.t, 10).account(a.Policy, a.Key) }
+
+// putList stores a list that replaces all limits of the key, as versions up to 0.16.0 did. Such lists outlive format 10.
+func (a account) putList(list []object) {
+	a.t.Helper()
+	parsed, errs := policydoc.Parse([]byte(asJSON(limits(withKeep(list)...))), a.Policy)
+	if len(errs) > 0 || formats.Terms.In(a.node.ActiveFormat()) {
+		a.t.Fatalf("format %d can't store the list %s: %v", a.node.ActiveFormat(), asJSON(list), errs)
+	}
+	put := &catalogfsm.PutOverride{Policy: a.Policy, Override: api.Override{Key: a.Key, Limits: parsed.Limits}}
+	a.change(catalogfsm.Command{PutOverride: put})
+}
+
+// withKeep adds the keep that limits with overage would inherit.
+func withKeep(list []object) []object {
+	list = slices.Clone(list)
+	for i, l := range list {
+		if l["overage"] == true {
+			list[i] = with(l, "keep", 100)
+		}
+	}
+	return list
+}
+
+func (s *store) change(cmd catalogfsm.Command) catalogfsm.Result {
+	s.t.Helper()
+	res, err := s.node.Change(cmd)
+	testutil.Must(s.t, err)
+	return res
+}
+
 func (a account) removeOverride() {
 	a.t.Helper()
 	call[any](a.store, "DELETE /v1/policies/"+a.Policy+"/overrides?key="+url.QueryEscape(a.Key), nil)
@@ -168,9 +203,8 @@ func (a account) removeOverride() {
 
 // removeAllOverrides removes the key's override, and all that lies beneath it.
 func (a account) removeAllOverrides() {
-	for problem := (*api.Problem)(nil); problem == nil; {
-		_, problem = try[any](a.store, "DELETE "+a.overrides()+"?key="+url.QueryEscape(a.Key), nil)
-	}
+	a.t.Helper()
+	call[any](a.store, "DELETE "+a.overrides()+"?kind=plan&key="+url.QueryEscape(a.Key), nil)
 }
 
 // grant adds credits, and returns the id of the grant.

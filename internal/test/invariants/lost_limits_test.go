@@ -45,7 +45,11 @@ var storiesOfLostLimits = map[string]func(a account, leave func()){
 	},
 }
 
-var waysToLoseImages = map[string][]any{"closed": {"plan", "text"}, "removed": {"limits", []object{bill(1000)}}}
+var waysToLoseImages = map[string]func(account){
+	"closed":            func(a account) { a.override("plan", "text") },
+	"closed by a boost": func(a account) { a.override("limits", []object{{"name": "images", "rate": 0}}, "ttl", "9h") },
+	"removed":           func(a account) { a.putList([]object{bill(1000)}) },
+}
 
 func (a account) putImages(fields ...any) {
 	images := with(object{"name": "images", "rate": 10, "per": "1h"}, fields...)
@@ -57,7 +61,7 @@ func TestALimitComesBackAsIfItHadNeverBeenGone(t *testing.T) {
 		{}, {"algorithm", "sliding_window"}, {"algorithm", "fixed_window"}, {"algorithm", "fixed_window", "keep", 9},
 		{"algorithm", "first_use_window"},
 	} {
-		for how, override := range waysToLoseImages {
+		for how, lose := range waysToLoseImages {
 			for name, story := range storiesOfLostLimits {
 				tell := func(a account, leave func()) (left [3]int64) {
 					a.putImages(fields...)
@@ -70,8 +74,11 @@ func TestALimitComesBackAsIfItHadNeverBeenGone(t *testing.T) {
 					return left
 				}
 				cases{name + ", " + how + asJSON(fields): func(a account) {
+					if how == "removed" {
+						a = a.beforeFinalizing()
+					}
 					steady := newStore(t, a.node.ActiveFormat()).account(a.Policy, a.Key)
-					testutil.Equal(a.t, "the tokens left", tell(a, func() { a.override(override...) }), tell(steady, func() {}))
+					testutil.Equal(a.t, "the tokens left", tell(a, func() { lose(a) }), tell(steady, func() {}))
 				}}.run(t)
 			}
 		}
@@ -81,12 +88,13 @@ func TestALimitComesBackAsIfItHadNeverBeenGone(t *testing.T) {
 func TestALimitThatIsGoneGetsOnlyTheRefundsOfItsOwnTakes(t *testing.T) {
 	cases{
 		"not those of a later take": func(a account) {
+			a = a.beforeFinalizing()
 			a.putImages()
 			a.take(10)
-			a.override(waysToLoseImages["removed"]...)
+			waysToLoseImages["removed"](a)
 			receipt := a.take(6)
 			a.refund("cost", 1)
-			a.override(waysToLoseImages["closed"]...)
+			waysToLoseImages["closed"](a)
 			a.refund("receipt", receipt)
 			a.removeOverride()
 			a.wantLeft(0)
@@ -94,7 +102,7 @@ func TestALimitThatIsGoneGetsOnlyTheRefundsOfItsOwnTakes(t *testing.T) {
 		"a closed one can have no later take": func(a account) {
 			a.putImages()
 			a.take(10)
-			a.override(waysToLoseImages["closed"]...)
+			waysToLoseImages["closed"](a)
 			a.refund("cost", 3)
 			a.removeOverride()
 			a.wantLeft(3)

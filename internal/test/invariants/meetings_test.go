@@ -12,9 +12,10 @@ func TestTheAccountsAreRightWhereTheyMeetOverrides(t *testing.T) {
 	shorter := []object{{"name": "bill", "algorithm": "fixed_window", "rate": 100, "per": "1m"}}
 	cases{
 		"a limit's other name doesn't repeat a refund": func(a account) {
+			a = a.beforeFinalizing()
 			a.putPolicy(limits(prepaid(100)))
 			a.grant(1000)
-			a.override("limits", renamed)
+			a.putList(renamed)
 			receipt := a.take(200)
 			a.take(500)
 			a.refund("receipt", receipt, "costs", object{"big": 200})
@@ -23,11 +24,12 @@ func TestTheAccountsAreRightWhereTheyMeetOverrides(t *testing.T) {
 			a.wantRows(row{included: 100, credits: 400})
 		},
 		"a limit's other name doesn't raise a refund": func(a account) {
+			a = a.beforeFinalizing()
 			a.putPolicy(limits(prepaid(100), burst(5000)))
 			a.grant(5000)
 			receipt := a.take(1, "costs", object{"bill": 1, "burst": 1000})
 			a.take(2000)
-			a.override("limits", renamed)
+			a.putList(renamed)
 			a.refund("receipt", receipt, "costs", object{"big": 1000})
 			a.wantRows(row{included: 100, credits: 1900})
 		},

@@ -33,3 +33,23 @@ func TestOnlyAKeyThatAnOperatorHasNamedIgnoresMaxKeys(t *testing.T) {
 		}
 	}
 }
+
+func TestTheKeyOfATagWithAPlanKeepsItsOwnBill(t *testing.T) {
+	for format, source := range map[uint8]string{10: api.SourceOverflow, 11: api.SourceStore} {
+		s := newStore(t, format)
+		a := s.account("p", "invented")
+		a.putPolicy(limits(bill(10)), "max_keys", 1, "plans", object{"pro": []object{{"name": "bill", "rate": 50}}})
+		a.take(1)
+		s.account("p", "{acme}*").override("plan", "pro")
+		s.account("p", "{acme}k*").override("plan", "pro")
+		for _, key := range []string{"{acme}1", "{acme}k", "{other}"} {
+			testutil.Equal(t, "the source of "+key, s.account("p", key).decide(1).Source, api.SourceOverflow)
+		}
+		customer := s.account("p", "{acme}")
+		testutil.Equal(t, fmt.Sprint("the source in format ", format), customer.decide(6).Source, source)
+		if source == api.SourceStore {
+			list := call[api.UsageList](s, "GET /v1/usage"+customer.query(), nil)
+			testutil.Contains(t, "its bill", asJSON(list), `"key":"{acme}"`, `"used":6`)
+		}
+	}
+}

@@ -51,9 +51,11 @@ type product struct {
 type customer struct {
 	account
 	product  *product
-	kind     string // of its override: "", plan, metered, renamed, removed, allow or deny
+	kind     string // of its override: "", plan, metered, contract, boost, renamed, removed, allow or deny
 	grantIDs []string
 	wasReset bool // or imported
+
+	hasChanges bool // a contract or a boost, which a plan may not end
 
 	told             map[int]*tally // by window
 	hasUnclearWindow bool           // a take has waited for another window, although the key's allowance had no say in that
@@ -180,7 +182,15 @@ func (s *seller) changeOverride() {
 	if next == "metered" && !s.hasOverage() {
 		return
 	}
+	if formats.Terms.In(s.node.ActiveFormat()) { // which has no new lists
+		next = cmp.Or(map[string]string{"renamed": "contract", "removed": "boost"}[next], next)
+	}
 	s.note("override %s %q", c, next)
+	isAction := next == "allow" || next == "deny"
+	if next == "boost" || c.hasChanges && !isAction { // so that kind describes all layers that count
+		c.removeAllOverrides()
+	}
+	c.hasChanges = next == "contract" || next == "boost" || c.hasChanges && isAction
 	isTrial := s.oneIn(3)
 	switch c.kind = next; next {
 	case "":
@@ -192,9 +202,13 @@ func (s *seller) changeOverride() {
 			c.override("plan", next)
 		}
 	case "renamed":
-		c.override("limits", []object{renamed(120)})
+		c.putList([]object{renamed(120)})
 	case "removed":
-		c.override("limits", []object{burst(300)})
+		c.putList([]object{burst(300)})
+	case "contract":
+		c.override("limits", []object{{"name": "bill", "rate": 120, "overage": false}})
+	case "boost":
+		c.override("limits", []object{{"name": "bill", "rate": 260, "overage": false}}, "ttl", "300d")
 	default:
 		c.override("action", next)
 	}

@@ -8,10 +8,11 @@ import (
 func TestALimitThatIsGoneKeepsItsAllowance(t *testing.T) {
 	cases{
 		"a refund reaches a limit that an override has removed": func(a account) {
+			a = a.beforeFinalizing()
 			a.putPolicy(limits(prepaid(100)))
 			a.grant(1000)
 			receipt := a.take(100)
-			a.override("limits", []object{burst(100)})
+			a.putList([]object{burst(100)})
 			a.refund("receipt", receipt, "cost", 60)
 			a.refund("cost", 40)
 			a.removeOverride()
@@ -19,49 +20,54 @@ func TestALimitThatIsGoneKeepsItsAllowance(t *testing.T) {
 			a.wantCredits(1000, 0)
 		},
 		"but not if it never paid for the take": func(a account) {
+			a = a.beforeFinalizing()
 			a.putPolicy(limits(bill(100)))
 			a.take(100)
-			a.override("limits", []object{burst(100)})
+			a.putList([]object{burst(100)})
 			a.refund("receipt", a.take(100))
 			a.removeOverride()
 			a.deny(1)
 		},
 		"a lower commit reaches a limit that an override has renamed": func(a account) {
+			a = a.beforeFinalizing()
 			a.putPolicy(limits(prepaid(100)))
 			a.grant(1000)
 			id := a.reserve(100)
-			a.override("limits", []object{renamed(100)})
+			a.putList([]object{renamed(100)})
 			a.commit(id, 0)
 			a.removeOverride()
 			a.take(100)
 			a.wantCredits(1000, 0)
 		},
 		"a refund reaches the limit of an override that has ended": func(a account) {
+			a = a.beforeFinalizing()
 			a.putPolicy(limits(prepaid(100)))
 			a.grant(1000)
-			a.override("limits", []object{renamed(100)})
+			a.putList([]object{renamed(100)})
 			receipt := a.take(100)
 			a.removeOverride()
 			a.refund("receipt", receipt)
-			a.override("limits", []object{renamed(100)})
+			a.putList([]object{renamed(100)})
 			a.take(100)
 			a.wantCredits(1000, 0)
 		},
 		"also without credits, and after a later take": func(a account) {
+			a = a.beforeFinalizing()
 			a.putPolicy(limits(bill(100)))
-			a.override("limits", []object{renamed(100)})
+			a.putList([]object{renamed(100)})
 			receipt := a.take(100)
 			a.removeOverride()
 			a.take(1)
 			a.refund("receipt", receipt)
-			a.override("limits", []object{renamed(100)})
+			a.putList([]object{renamed(100)})
 			a.wantLeft(99)
 		},
 		"the refund of a take that waits reaches a limit that is gone": func(a account) {
+			a = a.beforeFinalizing()
 			a.putPolicy(limits(bill(100)))
 			a.take(70)
 			receipt := a.take(50, "max_wait_ms", 2*window.Milliseconds())
-			a.override("limits", []object{burst(100)})
+			a.putList([]object{burst(100)})
 			a.refund("receipt", receipt)
 			a.removeOverride()
 			a.wantLeft(30)
