@@ -57,10 +57,10 @@ func changeCustomer(req *pageRequest) (any, error) {
 // changeOverrides applies the forms that keys and customers share. It returns what the next page should report.
 func changeOverrides(req *pageRequest, policy, key string) (done string, replaced []api.Override, err error) {
 	switch done = req.FormValue("action"); done {
-	case "override", "plan":
-		replaced, err = saveOverride(req, policy, key)
+	case "limits", "plan", "access":
+		done, replaced, err = saveLayer(req, policy, key)
 	case "remove":
-		done, err = removeOverride(req, policy, key)
+		done, err = removeLayer(req, policy, key)
 	case "ban":
 		done, replaced, err = banKey(req, policy, key)
 	case "lift":
@@ -75,7 +75,9 @@ func changeOverrides(req *pageRequest, policy, key string) (done string, replace
 func afterChange(path string, query url.Values, done string, replaced []api.Override) redirect {
 	query.Set("done", done)
 	for _, o := range replaced { // without the notes, because URLs end up in logs
-		text, _ := json.Marshal(api.Override{Plan: o.Plan, Action: o.Action, Limits: o.Limits, ExpiresInMS: o.ExpiresInMS})
+		text, _ := json.Marshal(api.Override{
+			Kind: o.Kind, Plan: o.Plan, Action: o.Action, Limits: o.Limits, ExpiresInMS: o.ExpiresInMS,
+		})
 		query.Add("replaced", string(text))
 	}
 	return redirect(path + "?" + query.Encode())

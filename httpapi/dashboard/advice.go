@@ -7,6 +7,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // question is a refusal from [checkIntent]. Confirming it sends force=dashboard, which the API never sees.
@@ -19,34 +20,43 @@ func checkIntent(req *pageRequest, policy string, o *api.Override) error {
 	if req.FormValue("force") != "" || overrides.IsBan(o) {
 		return nil
 	}
-	if o.TTL > 0 && o.Plan == "" {
-		return checkNoLockout(req)
-	}
-	if overrides.IsTemporary(o) || o.Plan == "" && o.Action == "" {
-		return nil
-	}
 	x, _ := explainKey(req, policy, o.Key) // the edit itself will say what is wrong
-	current := x.Override
-	if current == nil {
-		return nil
-	}
-	isOwn := current.Key == o.Key
-	hasTerms := slices.ContainsFunc(overrides.Of(current), func(layer *api.Override) bool { return layer.Action == "" })
-	if o.Action != "" && isOwn && hasTerms {
-		return fieldError(api.NeedsForce, "expires", "without an end date, this replaces the key's plan or limits, "+
-			"and removing it won't bring them back; enter an end date")
-	}
-	lasting := (&bucket{Explanation: x}).Lasting()
-	isInherited := lasting != nil && overrides.IsShared(*lasting) && !(isOwn && overrides.Permanent(current) != nil)
-	if o.Plan != "" && isInherited && lasting.Plan == o.Plan {
-		advice := "to undo an override, use Remove override instead"
-		if o.StartsOn != 0 {
-			advice = "set the billing day there instead, such as on the customer's page"
-		}
-		return fieldError(api.NeedsForce, "plan", "this plan already comes from a prefix or a network, and later "+
-			"changes there would no longer apply here; %s", advice)
+	switch {
+	case o.TTL > 0 && o.LimitFields != nil:
+		return checkNoLockout(req, x.Terms)
+	case overrides.IsPermanentPlan(o):
+		return checkNotInherited(&x, o)
+	case o.Action != "" && !o.IsTemporary():
+		return checkTermsStay(req, &x, o.Key)
 	}
 	return nil
+}
+
+// checkNotInherited refuses to pin the plan that a key already gets from a wider target.
+func checkNotInherited(x *api.Explanation, o *api.Override) error {
+	lasting := findLayer(x, isLastingPlan)
+	if lasting.Plan != o.Plan || lasting.Key == o.Key {
+		return nil
+	}
+	advice := "to undo a trial, a contract or a boost, remove that layer instead"
+	if o.StartsOn != 0 {
+		advice = "set the billing day there instead, such as on the customer's page"
+	}
+	return fieldError(api.NeedsForce, "plan", "this plan already comes from a prefix or a network, and later "+
+		"changes there would no longer apply here; %s", advice)
+}
+
+// checkTermsStay refuses a permanent allow or deny until the cluster is finalized, because format 10 erases the key's
+// terms for it.
+func checkTermsStay(req *pageRequest, x *api.Explanation, key string) error {
+	if findLayer(x, isTerms).Key != key {
+		return nil
+	}
+	if err := req.loadStatus(); err != nil || formats.Terms.In(req.Status.Format.Active) {
+		return err
+	}
+	return fieldError(api.NeedsForce, "expires", "until the cluster's upgrade is finalized, this replaces the key's "+
+		"plan or limits, and removing it won't bring them back; enter an end date")
 }
 
 // canLockOut reports whether l is a quota that stays used up for days if it drops below the key's usage.
@@ -59,8 +69,8 @@ func canLockOut(l api.Limit) bool {
 func (b *bucket) CanLockOut() bool { return slices.ContainsFunc(b.OwnLimits, canLockOut) }
 
 // checkNoLockout refuses to raise a quota until a date, because its usage still counts when the quota drops back.
-func checkNoLockout(req *pageRequest) error {
-	for _, l := range shownLimits(req) {
+func checkNoLockout(req *pageRequest, limits []api.Limit) error {
+	for _, l := range limits {
 		if !canLockOut(l) || req.formInt("rate."+l.Name) <= l.Rate {
 			continue
 		}

@@ -55,8 +55,8 @@ limits: [{name: real, rate: 1, per: 24h}, {name: new, rate: 9, per: 24h, enforce
 	_, err = f.PutOverride(ctx, "login", api.Override{Network: "10.0.0.0/8", Action: api.ActionDeny})
 	testutil.Must(t, err)
 	want(keyPage, "Its override denies every take", `in the network <bdi class="key">10.0.0.0/8`,
-		`value="deny" selected`, "only to this key", `name="rate.real" value="1"`)
-	submit("action=override&override_action=allow&rate.real=1")
+		`value="deny" selected`, "only to this key", `name="rate.real" value="" placeholder="now 1"`)
+	submit("action=access&access=allow")
 	want(keyPage, "The key is exempt", `value="allow" selected`)
 	want("/ui/policies/login", "blocked for 48h, then 72h", "(shadow mode)",
 		"10.1.2.3</bdi><td>exempt", "10.0.0.0/8</bdi><td>all takes denied")

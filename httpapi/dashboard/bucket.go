@@ -36,6 +36,7 @@ type bucket struct {
 	changes        []api.PolicyRevision // of the policy, newest first
 	ChangesProblem *api.Problem
 
+	CanWrite bool // see [pageRequest.CanWrite]
 	rejected form // the zero value, unless the visitor has just submitted one for this bucket
 
 	policy *api.Policy
@@ -67,6 +68,7 @@ func (b *bucket) explain(req *pageRequest, key string) {
 			b.Binding, b.RetryAfterMS = l.Name, l.RetryAfterMS
 		}
 	}
+	b.CanWrite = req.CanWrite()
 	if req.rejected.isFor(b) {
 		b.rejected = req.rejected
 	}
@@ -76,16 +78,13 @@ func (b *bucket) explain(req *pageRequest, key string) {
 	}
 }
 
-// LacksBindingLimit reports whether the key's plan has none of the binding limit. That denies only the takes that cost some.
-func (b *bucket) LacksBindingLimit() bool { return b.IsClosed(b.Binding) }
+// LacksBindingLimit reports whether the key's binding limit is closed. That denies only the takes that cost some.
+func (b *bucket) LacksBindingLimit() bool {
+	return slices.ContainsFunc(b.OwnLimits, func(l api.Limit) bool { return l.Name == b.Binding && isClosed(l) })
+}
 
 // isClosed reports whether l never has tokens.
 func isClosed(l api.Limit) bool { return l.Rate == 0 && l.Max == 0 && !l.Credits && !l.Overage }
-
-// IsClosed reports whether the key's limit with this name never has tokens.
-func (b *bucket) IsClosed(name string) bool {
-	return slices.ContainsFunc(b.OwnLimits, func(l api.Limit) bool { return l.Name == name && isClosed(l) })
-}
 
 // IsDenied reports whether the key's next take would be denied.
 func (b *bucket) IsDenied() bool {

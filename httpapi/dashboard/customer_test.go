@@ -60,8 +60,8 @@ func checkSupportChangesAllKeysOfACustomer(t *testing.T, f *fixture) {
 		testutil.Must(t, err)
 		return x.Plan
 	}
-	f.page("/ui/customer?tag=acme", "Set a plan or a ban in", "policy=saas")
-	wantInOrder(t, f.follow(page, "action=plan&plan=pro"), "The plan was saved", "Now plan pro")
+	f.page("/ui/customer?tag=acme", "Set a plan, limits or a ban in", "policy=saas")
+	wantInOrder(t, f.follow(page, "action=plan&plan=pro"), "The plan was saved", "Plan pro")
 	testutil.Equal(t, "the plans", planOf("{acme}")+planOf("{acme}k1")+planOf("{acme2}"), "propro")
 	f.page("/ui/policies/saas", "{acme}*")
 
@@ -88,7 +88,7 @@ func checkACustomersDenialsAreFound(t *testing.T, f *fixture) {
 }
 
 func checkOnlyCoveredKeysArePromisedATagsPlan(t *testing.T, f *fixture) {
-	const warning, link = "don't cover", "To change the plan of all keys"
+	const warning, link = "don't cover", "To change all keys"
 	f.take("saas", "{wayne}k1", 1)
 	wantWithout(t, textOf(f.page("/ui/customer?tag=wayne")), warning)
 	f.page("/ui/key?policy=saas&key={wayne}k1", link)
@@ -106,7 +106,7 @@ func checkTheAdviceForAQuotaFitsItsForm(t *testing.T, f *fixture) {
 		"unbilled": "enter the period's last day and make the change anyway",
 	} {
 		page := "/ui/key?key=busy&policy=" + policy
-		form := formOf(f.page(page), "override")
+		form := formOf(f.page(page), "limits")
 		form.Set("rate.month", "2000")
 		_, body := f.send("POST "+page, form.Encode(), "Cookie", f.login(rootToken))
 		wantInOrder(t, textOf(body), want)
@@ -117,25 +117,26 @@ func checkASecondClickRemovesNothingMore(t *testing.T, f *fixture) {
 	const page = "/ui/key?key=twice&policy=saas"
 	f.override("saas", api.Override{Key: "twice", Plan: "pro"}, api.Override{Key: "twice", Action: "deny", TTL: day})
 	form := formOf(f.page(page), "remove").Encode()
-	wantInOrder(t, f.follow(page, form), "The override was removed", "Now plan pro")
-	wantInOrder(t, f.follow(page, form), "nothing was removed", "Now plan pro")
+	wantInOrder(t, f.follow(page, form), "The deny was removed", "Plan pro")
+	wantInOrder(t, f.follow(page, form), "nothing was removed", "Plan pro")
 }
 
 func checkAFormKeepsItsInputAndSaysWhatToDo(t *testing.T, f *fixture) {
 	f.override("saas", api.Override{Key: "paying", Plan: "pro"}, api.Override{Key: "trial", Plan: "pro", TTL: 14 * day},
-		api.Override{Key: "{paying}*", Plan: "pro"}, api.Override{Key: "{trial}*", Plan: "pro", TTL: 3 * day})
+		api.Override{Key: "{paying}*", Plan: "pro"}, api.Override{Key: "debtor", Action: api.ActionDeny})
 	nextWeek := time.Now().UTC().AddDate(0, 0, 7).Format(time.DateOnly)
 	for _, tt := range []struct {
 		key, action, input string
 		field, want        string // the error follows that field, or the button
 		canForce           bool
 	}{
-		{"trial", "override", "rate.burst=901", "", "choose a larger plan and keep the current end date", false},
-		{"{trial}k1", "override", "rate.burst=902", "expires", "enter an end date before that day", false},
-		{"paying", "override", "rate.burst=9000000000000000", "rate.burst", "", false},
-		{"paying", "override", "rate.month=2000", "rate.month", "use Add credits instead", true},
-		{"paying", "override", "rate.burst=903&expires=", "", "enter an end date, or assign another plan.", true},
-		{"paying", "override", "override_action=deny&expires=", "expires", "removing it won't bring them back", true},
+		{"paying", "limits", "rate.burst=9000000000000000", "rate.burst", "", false},
+		{"paying", "limits", "rate.month=2000", "rate.month", "use Add credits instead", true},
+		{"paying", "limits", "burst.burst=1e3", "burst.burst", "not a whole number", false},
+		{"paying", "limits", "", "", "enter a number", false},
+		{"debtor", "limits", "rate.burst=901", "", "would have no effect", true},
+		{"{paying}", "limits", "rate.burst=902&expires=", "", "{paying}* already has plan pro", true},
+		{"paying", "access", "access=deny&expires=2001-01-01", "expires", "today or later", false},
 		{"{paying}k1", "plan", "plan=pro", "plan", "already comes from a prefix", true},
 		{"paying", "plan", "plan=pro&starts_on=32", "starts_on", "", false},
 		{"paying", "plan", "plan=pro&expires=2999-01-01", "expires", "", false},
@@ -168,10 +169,10 @@ func checkAFormKeepsItsInputAndSaysWhatToDo(t *testing.T, f *fixture) {
 	}
 
 	const page = "/ui/key?policy=saas&key=paying"
-	form := formOf(f.page(page), "override")
+	form := formOf(f.page(page), "limits")
 	form.Set("rate.month", "2000")
-	wantInOrder(t, f.follow(page, form.Encode()+"&until=renewal"), "2,000 per calendar month", "Beneath plan pro")
-	wantInOrder(t, textOf(f.page("/ui/policies/saas")), "an override for paying was set to", "2,000 per calendar month")
+	wantInOrder(t, f.follow(page, form.Encode()+"&until=renewal"), "2,000 per calendar month", "Plan pro")
+	wantInOrder(t, textOf(f.page("/ui/policies/saas")), "the boost (month: rate 2,000) for paying was set")
 }
 
 // dashboardOver returns a dashboard for an API that needs no tokens. Its key search finds nothing.
@@ -219,17 +220,17 @@ func TestPagesFollowAnOverridesExpiry(t *testing.T) {
 	store, text := startLastMonth(t)
 	f := &fixture{t: t, Client: store.Client()}
 	testutil.Must(t, f.SetTagPlan(t.Context(), "saas", "acme", "max", 0))
-	raise := api.Override{Key: "{acme}k1", Merge: true, Limits: []api.Limit{{Name: "month", Rate: 200}}}
+	raise := api.Override{Key: "{acme}k1", Limits: []api.Limit{{Name: "month", Rate: 200}}}
 	_, err := f.PutOverride(t.Context(), "saas", raise, client.ExpiresIn(24*time.Hour))
 	testutil.Must(t, err)
 	f.take("saas", "{acme}k1", 150)
 	const key, policy = "/ui/key?key={acme}k1&policy=saas", "/ui/policies/saas"
-	wantInOrder(t, text(key), "would be allowed", "200 per calendar month", "Remove override", "will end")
-	wantInOrder(t, text(policy), "{acme}k1 was set to", "200 per calendar month")
+	wantInOrder(t, text(key), "would be allowed", "200 per calendar month", "Remove boost", "will end")
+	wantInOrder(t, text(policy), "the boost (month: rate 200) for {acme}k1 was set")
 
 	store.Advance(25 * time.Hour)
-	wantInOrder(t, text(key), "the limit month is used up", "Now plan max for all keys", "150 used")
-	wantWithout(t, text(key), "Remove override", "will end")
-	wantInOrder(t, text(key), "was set to", "200 per calendar month")
-	wantInOrder(t, text(policy), "an override or a ban expired", "{acme}k1 was set to", "200 per calendar month")
+	wantInOrder(t, text(key), "the limit month is used up", "Plan max for all keys", "150 used")
+	wantWithout(t, text(key), "Remove boost", "will end")
+	wantInOrder(t, text(key), "the boost (month: rate 200) was set")
+	wantInOrder(t, text(policy), "an override or a ban expired", "the boost (month: rate 200) for {acme}k1 was set")
 }

@@ -34,7 +34,7 @@ func TestFormsChangeAKeyWithoutJavaScript(t *testing.T) {
 	const page = "/ui/key?policy=shop/api&key=user:42"
 	for _, step := range []struct{ form, want string }{
 		{"action=refund&cost=2", "2 of 3 left"},
-		{`action=override&rate.daily=10&limits=[{"name":"daily","per":"24h"}]`, "9 of 10 left"},
+		{"action=limits&rate.daily=10", "9 of 10 left"},
 		{"action=reset&confirmed=true", "10 of 10 left"},
 	} {
 		f.send("POST "+page, step.form, "Cookie", cookie)

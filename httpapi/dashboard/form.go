@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"regexp"
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
@@ -18,15 +17,8 @@ type form struct {
 	values  url.Values // with those in the URL
 }
 
-// formTerms rewords the API's advice for visitors, who have fields and buttons instead of flags.
-var formTerms = strings.NewReplacer(
-	". To make the change as written, use force (--force, or ?force=true)", "",
-	"a merge without an end", "a change without an end date",
-	"with a ttl", "with an end date",
-	"add a ttl (--ttl)", "enter an end date",
-	"list that limit too, or use merge (--merge) to", "don't check Replace, to",
-	"without merge, list all limits that it should have", "enter all of its limits, and check Replace",
-)
+// forceAdvice ends the API's refusals. Visitors have a button instead.
+const forceAdvice = ". To make the change as written, use force (--force, or ?force=true)"
 
 // formFields has the forms' fields for those API fields that have another name.
 var formFields = map[string][]string{"ttl": {"expires", "duration"}, "expires_at": {"expires"}}
@@ -38,22 +30,16 @@ func fieldError(code api.Code, field, format string, args ...any) error {
 	return p
 }
 
-// afterMerge matches the API's error about a merged limit, and captures the limit, its field and the message.
-var afterMerge = regexp.MustCompile(`^after the merge, (\S+)\.(\w+): (.*)`)
-
 // withLimitField gives an error about one of o's limits the name of the form's field, such as rate.month.
 func withLimitField(o *api.Override, err error) error {
 	if err == nil {
 		return nil
 	}
 	p := api.AsProblem(err)
-	if m := afterMerge.FindStringSubmatch(p.Detail); m != nil {
-		return fieldError(p.Code, m[2]+"."+m[1], "%s", m[3])
-	}
 	for _, e := range p.Errors {
-		for i, l := range o.Limits {
+		for i, l := range o.LimitFields {
 			if field, ok := strings.CutPrefix(e.Path, fmt.Sprintf("limits[%d].", i)); ok {
-				return fieldError(p.Code, field+"."+l.Name, "%s", e.Message)
+				return fieldError(p.Code, fmt.Sprint(field, ".", l["name"]), "%s", e.Message)
 			}
 		}
 	}
@@ -67,7 +53,7 @@ func (req *pageRequest) reject(err error) {
 	if len(p.Errors) > 0 {
 		name, p.Detail = p.Errors[0].Path, p.Errors[0].Message
 	}
-	p.Detail = formTerms.Replace(p.Detail)
+	p.Detail = strings.ReplaceAll(p.Detail, forceAdvice, "")
 	req.Problem = &p
 	req.rejected = form{Problem: &p, Force: "true", values: req.Form}
 	if errors.As(err, new(question)) {

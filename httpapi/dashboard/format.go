@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"html/template"
 	"math"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -39,6 +40,7 @@ func templateFuncs(keyLength int) template.FuncMap {
 		"blocks":  describe.Blocks, "signed": func(n uint64) int64 { return int64(min(n, math.MaxInt64)) },
 
 		"isShared": overrides.IsShared, "changeTarget": changeTarget, "parseTime": parseTime,
+		"layersOf": overrides.Of, "changes": describeChanges,
 		"tagOf": tagOf, "leadingTag": leadingTag,
 		"prefix": func(pattern string) string { return strings.TrimSuffix(pattern, "*") },
 
@@ -175,6 +177,15 @@ func describeLimit(l api.Limit) string {
 		return fmt.Sprintf("%s per %s, in bursts of up to %s", rate, periodName(l.Per), formatAmount(l.Unit, l.Burst))
 	}
 	return rate + " per " + periodName(l.Per)
+}
+
+// longNumber matches a number that needs commas, but no duration such as 8760h and no limit's name.
+var longNumber = regexp.MustCompile(` \d{4,}([ ,;.]|$)`)
+
+// describeChanges says which fields a contract or a boost sets.
+func describeChanges(changes []api.Limit) string {
+	withCommas := func(match string) string { return " " + groupDigits(match[1:]) }
+	return safetext.Line(longNumber.ReplaceAllStringFunc(describe.Limits(changes), withCommas))
 }
 
 // formatAmount formats a number of tokens. Only money needs its unit, because it is converted.

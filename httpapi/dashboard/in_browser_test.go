@@ -40,10 +40,10 @@ func TestSupportUnblocksACustomerWithTheKeyboard(t *testing.T) {
 	b := f.browseAsWriter()
 	b.press("/user:42" + enter)
 	b.awaitText("would be denied, because the limit daily is used up")
-	b.tabTo(".override summary")
+	b.tabTo(".limits summary")
 	b.press(enter + tab + "10" + enter)
 	b.awaitText("The next take would be allowed")
-	b.awaitText("The override with 10 per day, for another")
+	b.awaitText("daily: rate 10, for another")
 	if d, err := f.Take(t.Context(), "shop/api", "user:42", 7); err != nil || !d.Allowed {
 		t.Errorf("a take under the override returned %+v, %v; want it allowed", d, err)
 	}
@@ -57,6 +57,10 @@ func TestSupportUnblocksACustomerWithTheKeyboard(t *testing.T) {
 	b.tabTo("[value=reset]")
 	b.press(enter)
 	b.awaitText("10 of 10 left")
+
+	b.tabTo("[value=remove]")
+	b.press(enter)
+	b.awaitText("The boost was removed")
 
 	for _, n := range f.nodes { // only one of them has the record
 		b.open(n.HTTPURL() + "/ui/denials?key=user:42")
@@ -72,6 +76,9 @@ func TestEveryPageFitsAPhone(t *testing.T) {
 	long := "{acme}" + strings.Repeat("w", 120)
 	f.put("sale", forSale)
 	f.override("sale", api.Override{Key: long, Plan: "pro"}, api.Override{Key: long[:90] + "*", Action: api.ActionBan, Reason: long})
+	f.put("saas", saas)
+	f.addAllLayers("saas", long)
+	f.addAllLayers("saas", "{acme}*")
 	f.follow("/ui/key?policy=sale&key="+long, "action=credit&amount=1000000&id="+long)
 	f.allows("sale", long) // for the customer's denials
 	b := f.browseAsWriter()

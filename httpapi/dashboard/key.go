@@ -30,7 +30,7 @@ func (b *bucket) hasTraces() bool {
 
 // isNamed reports whether an override, a ban or a recent change is for exactly this key.
 func (b *bucket) isNamed(key string) bool {
-	return slices.ContainsFunc(b.Layers(), func(o *api.Override) bool { return o.Key == key }) ||
+	return slices.ContainsFunc(b.Stack(), func(l layer) bool { return l.Override.Key == key }) ||
 		slices.ContainsFunc(b.changes, func(r api.PolicyRevision) bool { return r.Override == key })
 }
 
@@ -38,14 +38,15 @@ func (b *bucket) isNamed(key string) bool {
 func (b *bucket) needsCard() bool {
 	return b.Seen || b.Problem != nil || b.HistoryProblem != nil || b.CreditProblem != nil ||
 		!b.Passes && !b.NeedsTopUp() && b.Source != api.SourceOverride || b.Source == api.SourceOverflow ||
-		slices.ContainsFunc(b.Layers(), b.earnsCard) && !b.Anonymous
+		slices.ContainsFunc(b.Stack(), b.earnsCard) && !b.Anonymous
 }
 
 // earnsCard reports whether a layer is a reason to show the bucket. The override of the key's tag isn't, because a
 // customer has one in each of its policies, including those that never charge this key.
-func (b *bucket) earnsCard(o *api.Override) bool {
+func (b *bucket) earnsCard(l layer) bool {
 	pattern, err := api.TagPattern(leadingTag(b.Key))
-	return err != nil || o.Key != pattern || overrides.IsBan(o)
+	isOfTag := err == nil && l.Override.Key == pattern
+	return overrides.IsBan(&l.Override) || !isOfTag && !l.Hidden
 }
 
 // keyData is what the key page shows.

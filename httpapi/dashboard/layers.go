@@ -2,47 +2,79 @@ package dashboard
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 )
 
-// Layers returns the key's bans and overrides. The first one applies, and each uncovers the next when it ends.
-func (b *bucket) Layers() (list []*api.Override) {
+// layer is a ban or a layer of overrides in a key's list.
+type layer struct {
+	api.Layer
+	IsOwn        bool // see [bucket.isOwn]
+	IsSuccessor  bool // it is the plan that follows the one above it
+	EndsWithPlan bool // it is a contract whose target has a plan
+
+	Removal  string // the kind or action that the layer's button removes, or "" if it has no button
+	HasPeers bool   // that button removes other layers, too
+}
+
+// Stack returns the key's bans, followed by its other layers from the top down.
+func (b *bucket) Stack() (list []layer) {
 	for i := range b.Bans {
-		list = append(list, overrides.Of(&b.Bans[i])...)
+		for _, ban := range overrides.Of(&b.Bans[i]) {
+			list = append(list, layer{Layer: api.Layer{Override: *ban}})
+		}
 	}
 	return append(list, b.Overrides()...)
 }
 
-// Overrides returns the layers that are no bans, down to the first permanent one.
-func (b *bucket) Overrides() (list []*api.Override) {
-	for _, stack := range overrides.Stacks(&b.Explanation) {
-		list = append(list, overrides.Of(stack)...)
-		if overrides.Permanent(stack) != nil {
-			break
+// Overrides is like [bucket.Stack], without the bans.
+func (b *bucket) Overrides() (list []layer) {
+	for i, explained := range b.Layers {
+		o := explained.Override
+		l := layer{Layer: explained, IsOwn: b.isOwn(&o)}
+		isTargetsPlan := func(other api.Layer) bool {
+			return other.Override.Kind == api.KindPlan && other.Override.ID() == o.ID()
 		}
+		l.IsSuccessor = slices.ContainsFunc(b.Layers[:i], isTargetsPlan)
+		l.EndsWithPlan = o.Kind == api.KindContract && slices.ContainsFunc(b.Layers, isTargetsPlan)
+		if l.IsOwn && !l.IsSuccessor { // a successor's button would seem to cancel only the change of plan
+			l.Removal = cmp.Or(o.Action, o.Kind)
+			l.HasPeers = len(removedBy(b.Override, removalOf(b.Key, l.Removal))) > 1
+		}
+		list = append(list, l)
 	}
 	return list
 }
 
-// Lasting returns the override that the key has when all temporary ones have ended, or nil.
-func (b *bucket) Lasting() (o *api.Override) {
-	for _, stack := range overrides.Stacks(&b.Explanation) {
-		o = cmp.Or(o, overrides.Permanent(stack))
+// findLayer returns the first layer of an explanation that matches, or the zero value.
+func findLayer(x *api.Explanation, matches func(api.Layer) bool) api.Override {
+	if i := slices.IndexFunc(x.Layers, matches); i >= 0 {
+		return x.Layers[i].Override
 	}
-	return o
+	return api.Override{}
 }
 
-// LastingPlan returns the plan of [bucket.Lasting], or "".
-func (b *bucket) LastingPlan() string { return cmp.Or(b.Lasting(), new(api.Override)).Plan }
+// isTerms reports whether l is a plan, a trial, a contract or a boost.
+func isTerms(l api.Layer) bool { return l.Override.Action == "" }
+
+func isLastingPlan(l api.Layer) bool { return overrides.IsPermanentPlan(&l.Override) }
+
+// CurrentPlan returns the plan that the key's limits start from, even under an action or a ban, or "".
+func (b *bucket) CurrentPlan() string {
+	return findLayer(&b.Explanation, func(l api.Layer) bool { return l.Override.Plan != "" && !l.Hidden }).Plan
+}
+
+// LastingPlan returns the plan that the key has when all temporary layers have ended, or "".
+func (b *bucket) LastingPlan() string { return findLayer(&b.Explanation, isLastingPlan).Plan }
 
 // isOwn reports whether o is for exactly this key or, on a customer's page, for exactly the tag. o may be nil.
 func (b *bucket) isOwn(o *api.Override) bool {
 	return o != nil && o.Key == b.Key && (b.Tag != "" || !overrides.IsShared(*o))
 }
 
-// ownStack returns the override of exactly this key, or nil.
+// ownStack returns the layers of exactly this key, or nil.
 func (b *bucket) ownStack() *api.Override {
 	if !b.isOwn(b.Override) {
 		return nil
@@ -50,26 +82,5 @@ func (b *bucket) ownStack() *api.Override {
 	return b.Override
 }
 
-// Removable returns the layer that removing the key's override ends, or nil.
-func (b *bucket) Removable() *api.Override { return b.ownStack() }
-
-// AfterRemoval returns the layer that applies once [bucket.Removable] has ended, or nil for the policy's limits.
-func (b *bucket) AfterRemoval() *api.Override {
-	if b.Override.Then == nil && len(b.Wider) > 0 {
-		return &b.Wider[0]
-	}
-	return b.Override.Then
-}
-
 // HasOwnBan reports whether there is a ban of exactly this key.
 func (b *bucket) HasOwnBan() bool { return b.isOwn(b.Ban) }
-
-// Base returns the plan or trial that the key's limits start from, or nil.
-func (b *bucket) Base() *api.Override {
-	for _, l := range b.Explanation.Layers {
-		if l.Override.Plan != "" && !l.Hidden {
-			return &l.Override
-		}
-	}
-	return nil
-}

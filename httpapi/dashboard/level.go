@@ -41,9 +41,7 @@ func (b *bucket) Levels() (levels []level) {
 			if l.Own.Credits {
 				l.Credits = cmp.Or(b.Credits, new(int64))
 			}
-			l.kept = b.hasOwnKeep(i) || slices.ContainsFunc(b.part.Limits, func(p api.Limit) bool {
-				return p.Name == l.Name && p.Keep > 0 && p.Per == l.Own.Per
-			})
+			l.kept = l.Own.Keep > 0
 		}
 		for _, h := range b.Histories {
 			if newest, ok := h.current(); ok && h.LimitName == l.Name {
@@ -58,16 +56,10 @@ func (b *bucket) Levels() (levels []level) {
 	return levels
 }
 
-// hasOwnKeep reports whether limit i has keep without inheriting it.
-func (b *bucket) hasOwnKeep(i int) bool {
-	base := b.Base()
-	return base != nil && i < len(base.Limits) && base.Limits[i].Keep > 0
-}
-
 // HasOtherLevels reports whether the cluster's numbers belong to other limits than the key's. They are the
-// policy's if a temporary action covers an override with a rate of 0.
+// policy's if an action or a ban covers a limit with the rate 0.
 func (b *bucket) HasOtherLevels() bool {
-	if b.LimitsFrom == nil {
+	if b.Source != api.SourceOverride || !slices.ContainsFunc(b.Layers, isTerms) {
 		return false
 	}
 	own := b.Limits[:min(len(b.Limits), len(b.OwnLimits))]

@@ -155,10 +155,14 @@ func TestSupportUndoesItsChangesToAKey(t *testing.T) {
 		})(document.querySelector("details.%s"))`, field, value, form))
 		b.awaitText(want)
 	}
-	for _, change := range [][2]string{{"rate.burst", "900"}, {"override_action", "deny"}, {"override_action", "allow"}} {
-		submit("override", change[0], change[1], "and leaves plan pro for all keys that start with {acme}")
+	for _, tt := range []struct{ form, field, value, layer string }{
+		{"limits", "rate.burst", "900", "boost"},
+		{"access", "access", "deny", "deny"},
+		{"access", "access", "allow", "allow"},
+	} {
+		submit(tt.form, tt.field, tt.value, "Remove "+tt.layer)
 		b.eval(`document.querySelector("[value=remove]").click()`)
-		b.awaitText("The override was removed")
+		b.awaitText("The " + tt.layer + " was removed")
 		list, err := f.Overrides(t.Context(), "saas")
 		testutil.Must(t, err)
 		testutil.Equal(t, "the number of overrides", len(list), 1)

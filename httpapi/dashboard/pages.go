@@ -69,9 +69,9 @@ func policyPage(req *pageRequest) (any, error) {
 	name := req.PathValue("name")
 	err := cmp.Or(
 		req.get("/v1/policies/"+name, &data.Policy),
-		req.get("/v1/policies/"+name+"/overrides?limit=20", &data.Overrides),
+		req.get("/v1/policies/"+name+"/overrides?limit=20&include=kinds", &data.Overrides),
 		req.get("/v1/policies/"+name+"/overrides?limit=20&after="+url.QueryEscape(beforeBans), &data.Bans),
-		req.get("/v1/policies/"+name+"/revisions?include=limits", &data.History),
+		req.get("/v1/policies/"+name+"/revisions?include=kinds", &data.History),
 		data.Charts.load(req, "policy="+url.QueryEscape(name)),
 		req.get(fmt.Sprintf("/v1/top?by=taken&n=%d&policy=%s", maxRows, url.QueryEscape(name)), &data.Top),
 		req.loadStatus(),

@@ -4,10 +4,29 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
 )
 
-// removeOverride removes the layer that the form names, so that a second click can't remove the plan beneath it.
-func removeOverride(req *pageRequest, policy, key string) (done string, err error) {
+// removalOf returns the removal of a key's layers with a kind or an action.
+func removalOf(key, name string) api.OverrideID {
+	if slices.Contains(policy.Actions, name) {
+		return api.OverrideID{Key: key, Action: name}
+	}
+	return api.OverrideID{Key: key, Kind: name}
+}
+
+// removedBy returns the layers of a stack that a removal names.
+func removedBy(stack *api.Override, id api.OverrideID) []*api.Override {
+	return slices.DeleteFunc(overrides.Of(stack), func(o *api.Override) bool { return !overrides.IsRemovedBy(o, id) })
+}
+
+// removeLayer removes the kind or action that the form names. It does nothing if the key's layers have changed since
+// the page was loaded, so that a stale page can't cancel a newer plan.
+func removeLayer(req *pageRequest, policy, key string) (done string, err error) {
 	p, err := req.policy(policy) // first, so that its revision isn't newer than the layer
 	if err != nil {
 		return "", err
@@ -17,12 +36,19 @@ func removeOverride(req *pageRequest, policy, key string) (done string, err erro
 		return "", err
 	}
 	top := x.Override
-	if top == nil || top.Key != key || fmt.Sprint(top.Revision) != req.FormValue("revision") {
+	id := removalOf(key, req.FormValue("layer"))
+	isAsShown := top != nil && top.Key == key && fmt.Sprint(top.Revision) == req.FormValue("revision")
+	if !isAsShown || len(removedBy(top, id)) == 0 {
 		return "not-removed", nil
+	}
+	query := url.Values{"key": {key}}
+	if id.Action != "" {
+		query.Set("action", id.Action)
+	} else {
+		query.Set("kind", id.Kind)
 	}
 	conditional := *req
 	conditional.ifRevision = p.Revision
-	query := url.Values{"key": {key}, "reason": {req.FormValue("reason")}}
 	_, err = conditional.send(http.MethodDelete, "/v1/policies/"+p.Name+"/overrides?"+query.Encode(), nil)
-	return "remove", err
+	return "removed-" + req.FormValue("layer"), err
 }

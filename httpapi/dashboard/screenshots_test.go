@@ -66,6 +66,7 @@ func TestScreenshots(t *testing.T) {
 	_, err = c.Take(t.Context(), "search", "{hooli}gavin", 1)
 	testutil.Must(t, err)
 	addBannedCustomer(t, c)
+	f := &fixture{t: t, Client: c}
 	for _, s := range []struct {
 		name, page, scheme string
 		width              int
@@ -80,13 +81,20 @@ func TestScreenshots(t *testing.T) {
 		{"reset", "key?key={hooli}", "light", 1200}, {"blocked", "key?key=203.0.113.42", "dark", 390},
 		{"ban", "key?key={acme}&policy=api", "light", 1200}, {"ban-phone", "key?key={acme}ci:7&policy=api", "dark", 390},
 		{"customer", "customer?tag=acme", "light", 1200}, {"customer-phone", "customer?tag=acme", "dark", 390},
+		{"layers", "key?key=globex&policy=saas", "light", 1200},
+		{"layers-phone", "key?key=globex&policy=saas", "dark", 390},
 		{"unseen", "key?key=nobody&policy=plan/pro", "light", 1200},
 	} {
+		if s.name == "layers" { // late, so that the manual's pictures lack this policy
+			f.put("saas", saas)
+			f.addAllLayers("saas", "globex")
+		}
 		b.resize(s.width, 860)
 		b.devTools("Emulation.setEmulatedMedia",
 			object{"features": []object{{"name": "prefers-color-scheme", "value": s.scheme}}})
 		b.open(node.HTTPURL() + "/ui/" + s.page)
-		if s.page == "" || strings.HasPrefix(s.name, "ban") { // the tables and the timeline are at the end
+		isLong := s.page == "" || strings.HasPrefix(s.name, "ban") || strings.HasPrefix(s.name, "layers")
+		if isLong { // the tables and the timeline are at the end
 			b.resize(s.width, int(b.eval("document.documentElement.scrollHeight").(float64)))
 		} else {
 			b.eval("document.querySelector('summary')?.click()")

@@ -17,6 +17,8 @@ type entry struct {
 	IsEnd    bool // of Layer or Grant, rather than its start
 	IsFuture bool
 
+	IsScheduled bool // Layer is a plan that follows another
+
 	Change *api.PolicyRevision
 	Layer  *api.Override // one that still exists; it has more details than its change
 
@@ -54,7 +56,7 @@ func (b *bucket) loadChanges(req *pageRequest) {
 		return
 	}
 	var list api.RevisionList
-	if err := req.get("/v1/policies/"+b.Name+"/revisions?include=limits", &list); err != nil {
+	if err := req.get("/v1/policies/"+b.Name+"/revisions?include=kinds", &list); err != nil {
 		b.ChangesProblem = api.AsProblem(err)
 	}
 	b.changes = list.Revisions
@@ -67,8 +69,9 @@ func (b *bucket) overrideEntries(key string, now time.Time) (entries []entry) {
 			entries = append(entries, entry{At: parseTime(r.At), Policy: b.Name, Change: &r, revision: r.Revision})
 		}
 	}
-	for _, o := range b.Layers() {
-		start := entry{At: parseTime(o.At), Policy: b.Name, Layer: o, revision: o.Revision}
+	for _, l := range b.Stack() {
+		o := &l.Override
+		start := entry{At: parseTime(o.At), Policy: b.Name, Layer: o, IsScheduled: l.IsSuccessor, revision: o.Revision}
 		if i := slices.IndexFunc(entries, func(e entry) bool { return e.Change != nil && hasSet(*e.Change, *o) }); i >= 0 {
 			start.revision = entries[i].revision // that of o rises when it is uncovered
 			entries[i] = start
@@ -83,9 +86,10 @@ func (b *bucket) overrideEntries(key string, now time.Time) (entries []entry) {
 	return entries
 }
 
-// changeTarget returns an override with the key, pattern or network that r names, and what r has set.
+// changeTarget returns an override with the key, pattern or network that r names, and what r has set or removed.
 func changeTarget(r api.PolicyRevision) api.Override {
-	o := api.Override{Key: r.Override, Network: r.Network, Plan: r.Plan, Action: r.Action}
+	o := api.Override{Key: r.Override, Network: r.Network, Kind: r.Kind, Plan: r.Plan, Action: r.Action}
+	o.Limits = r.Limits
 	if r.Change == api.BanSet || r.Change == api.BanRemoved {
 		o.Action = api.ActionBan
 	}
@@ -97,7 +101,9 @@ func hasSet(r api.PolicyRevision, o api.Override) bool {
 	target := changeTarget(r)
 	sets := r.Change == api.OverrideSet || r.Change == api.BanSet
 	hasTerms := target.Plan == o.Plan && (target.Action == o.Action || target.Action == "") // format 4 records no action
-	return sets && hasTerms && r.At == o.At && target.ID() == o.ID()
+	hasKind := r.Kind == o.Kind || r.Kind == ""                                             // format 10 records no kind
+	isSameWrite := r.At == o.At && target.ID() == o.ID()
+	return sets && hasTerms && hasKind && isSameWrite
 }
 
 // grantEntries returns the key's grants, newest first, and their expiries. The cluster doesn't record when one was

@@ -1,10 +1,7 @@
 package dashboard_test
 
 import (
-	"html"
 	"net/http"
-	"net/url"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -79,20 +76,8 @@ func checkAKeysPageShowsItsPastWindows(t *testing.T, f *fixture) {
 
 func checkTheOverrideFormKeepsTheBillingDayAndInheritsKeep(t *testing.T, f *fixture) {
 	f.putPlan(monthly, nil)
-	cookie := f.login(rootToken)
 	const page = "/ui/key?policy=shop/plan&key=team:a"
-	_, body := f.send("GET "+page, "", "Cookie", cookie)
-	form := url.Values{"action": {"override"}}
-	fields := regexp.MustCompile(`name="(limits|\w+\.monthly)" value="(.*?)"`)
-	for _, field := range fields.FindAllStringSubmatch(body, -1) {
-		form.Set(field[1], html.UnescapeString(field[2]))
-	}
-	testutil.Equal(t, "the day in the form", form.Get("starts_on.monthly"), "17")
-	form.Set("starts_on.monthly", "5")
-	f.send("POST "+page, form.Encode(), "Cookie", cookie)
-	_, body = f.send("GET "+page, "", "Cookie", cookie)
-	testutil.Contains(t, "the page", body, "2,000 per month, starting on day 5")
-	if strings.Contains(form.Get("limits"), "keep") {
-		t.Errorf("the override has a keep of its own: %s", form.Get("limits"))
-	}
+	f.page(page, `name="starts_on.monthly" value="" placeholder="now 17"`)
+	wantInOrder(t, f.follow(page, "action=limits&starts_on.monthly=5"), "Contract monthly: starts on day 5, with no end",
+		"2,000 per month, starting on day 5")
 }
