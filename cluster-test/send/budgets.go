@@ -26,10 +26,11 @@ func receipt(op *check.Op) string {
 }
 
 // answerOfBudget returns the part of an answer that concerns budget i. For the budget that the top of the answer
-// describes, it uses the top, so that this is checked, too.
+// describes, it uses the top, so that this is checked, too. Only its place in the log identifies that budget, and
+// budgets that were decided without the log have none.
 func answerOfBudget(top *oracle.Answer, i int) *oracle.Answer {
 	a := *top.Budgets[i]
-	if *a.Commit == *top.Commit {
+	if top.Commit.Index != 0 && *a.Commit == *top.Commit {
 		a = *top
 	}
 	if top.Refunded != 0 {
