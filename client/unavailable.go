@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/internal/directory"
 	"github.com/rlstore/rlstore/client/internal/transport"
 	"github.com/rlstore/rlstore/internal/pipeline/batcher"
 	"github.com/rlstore/rlstore/internal/pipeline/breaker"
@@ -72,7 +73,8 @@ func (c *Client) known(item *batcher.Item, mayAssume bool, buffer *budgetBuffer)
 			continue
 		}
 		b.Set, b.Action = c.dir.Policies.Get(b.Policy), c.actions.get(b.Policy, b.Key)
-		if b.Set == nil || mayHaveLostExemption(b) { // without a limit set, the policy has been deleted
+		isDeleted := b.Set == nil
+		if isDeleted || mayHaveLostExemption(b) || hasSuspendedBan(b) {
 			b.Action = nil
 		}
 		if b.Set == nil && mayAssume {
@@ -87,6 +89,12 @@ func (c *Client) known(item *batcher.Item, mayAssume bool, buffer *budgetBuffer)
 func mayHaveLostExemption(b *localdecide.Budget) bool {
 	isClosed := b.Set.FallsBackTo(wire.FailClosed)
 	return isClosed && b.Action != nil && isExemption(b.Action) && b.Action.Revision < b.Set.Revision
+}
+
+// hasSuspendedBan reports whether a key's policy has been switched to shadow mode or off since the key was last denied.
+func hasSuspendedBan(b *localdecide.Budget) bool {
+	wasDenied := b.Action != nil && b.Action.Enforcement == wire.EnforceFully
+	return wasDenied && b.Action.Revision < b.Set.Revision && directory.IsUnenforced(b.Set)
 }
 
 // stillWantsDecision reports whether a call ended without a decision while its caller still wants one.

@@ -453,6 +453,31 @@ func TestAPolicyFailsOpenOnlyWhileItIsInShadowMode(t *testing.T) {
 	})
 }
 
+func TestACachedBanAppliesInAnOutageOnlyWhileItsPolicyIsEnforced(t *testing.T) {
+	const policy = "{name: p, limits: [{rate: 10, per: 24h}], on_unavailable: open}"
+	for enforcement, isAllowed := range map[string]bool{
+		api.EnforcementEnforce: false, api.EnforcementShadow: true, api.EnforcementOff: true,
+	} {
+		t.Run(enforcement, func(t *testing.T) {
+			withStore(t, policy, func(t *testing.T, store *rltest.Store) {
+				c, admin := store.Client(), store.Client()
+				_, err := admin.Ban(t.Context(), "p", "banned")
+				testutil.Must(t, err)
+				testutil.Equal(t, "allowed before the edit", mustTake(t, c, "p", "banned").Allowed, false)
+
+				_, err = admin.PutPolicy(t.Context(), api.Policy{
+					Name: "p", OnUnavailable: api.FailOpen, Enforcement: enforcement,
+					Limits: []api.Limit{{Rate: 20, Per: api.Duration(24 * time.Hour)}},
+				})
+				testutil.Must(t, err)
+				mustTake(t, c, "p", "other") // its response has the new revision
+				store.SetOutage(rltest.NoLeader)
+				testutil.Equal(t, "allowed in the outage", mustTake(t, c, "p", "banned").Allowed, isAllowed)
+			})
+		})
+	}
+}
+
 func TestAnOverrideInShadowModeOpensNoOtherKey(t *testing.T) {
 	withStore(t, "{name: p, limits: [{rate: 10, per: 24h}]}", func(t *testing.T, store *rltest.Store) {
 		c := store.Client()

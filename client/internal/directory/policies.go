@@ -59,7 +59,7 @@ func (c *PolicyCache) Learn(sets []wire.LimitSet) (changed bool) {
 			set = set.Clone()
 			c.byName[set.Policy], changed = set, true
 			c.hasPools.Store(c.hasPools.Load() || set.PoolLimits > 0)
-			if isUnenforced(set) && c.OnUnenforced != nil {
+			if IsUnenforced(set) && c.OnUnenforced != nil {
 				c.OnUnenforced()
 			}
 		}
@@ -149,9 +149,10 @@ func (c *PolicyCache) Lenient() []string {
 }
 
 // Unenforced returns the names of the policies that are off or in shadow mode.
-func (c *PolicyCache) Unenforced() []string { return c.namesWith(isUnenforced) }
+func (c *PolicyCache) Unenforced() []string { return c.namesWith(IsUnenforced) }
 
-func isUnenforced(set *wire.LimitSet) bool {
+// IsUnenforced reports whether the policy of a set is off or in shadow mode.
+func IsUnenforced(set *wire.LimitSet) bool {
 	return set.Enforcement == wire.EnforceShadow || set.Enforcement == wire.EnforceOff && !set.IsFromAction()
 }
 
