@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
-	"strings"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -86,6 +85,7 @@ func (c *Catalog) HadMemoryMode(policy string) bool { return c.memoryModes[polic
 // resolved holds a policy and its overrides at a revision.
 type resolved struct {
 	doc       *api.Policy
+	whole     *api.Policy // differs from doc if that is its anonymous part
 	policy    *LimitSet
 	overrides Overrides
 	format    int
@@ -94,7 +94,7 @@ type resolved struct {
 
 func (r *resolved) of(key string) *LimitSet {
 	if r.sets[key] == nil {
-		r.sets[key] = r.overrides.Set(r.doc, key, r.format)
+		r.sets[key] = r.overrides.setIn(r.whole, key, r.doc != r.whole, r.format)
 	}
 	return r.sets[key]
 }
@@ -106,7 +106,8 @@ type catalogBody struct {
 	Name     string       `json:"name"` // of a policy
 	Override api.Override `json:"override"`
 	Key      string       `json:"key"`    // of an override
-	Action   string       `json:"action"` // of a ban
+	Action   string       `json:"action"` // of a removal
+	Kind     string       `json:"kind"`   // likewise
 	ID       string       `json:"id"`     // of a member
 	Member   string       `json:"member"` // of a repair, which has an action too
 	Format   int          `json:"format"`
@@ -239,16 +240,24 @@ func (c *Catalog) store(doc api.Policy) {
 // anonymousSuffix ends the name of the part of a policy for anonymous takes.
 const anonymousSuffix = ":anonymous"
 
+func anonymousPart(doc *api.Policy) *api.Policy {
+	part, a := *doc, doc.Anonymous
+	part.Name, part.Anonymous = doc.Name+anonymousSuffix, nil
+	part.Limits, part.Pool, part.MaxKeys = a.Limits, a.Pool, a.MaxKeys
+	return &part
+}
+
 // AddRevision records a revision of a policy. [Catalog.Apply] does that itself.
 func (c *Catalog) AddRevision(doc *api.Policy) {
-	if a := doc.Anonymous; a != nil {
-		part := *doc
-		part.Name, part.Anonymous = doc.Name+anonymousSuffix, nil
-		part.Limits, part.Pool, part.MaxKeys = a.Limits, a.Pool, a.MaxKeys
-		c.AddRevision(&part)
+	if doc.Anonymous != nil {
+		c.addPart(doc, anonymousPart(doc))
 	}
-	r := &resolved{doc: doc, policy: resolve(doc, ""), format: c.format, sets: map[string]*LimitSet{}}
-	r.overrides = c.overrides[strings.TrimSuffix(doc.Name, anonymousSuffix)] // they apply to anonymous takes, too
+	c.addPart(doc, doc)
+}
+
+func (c *Catalog) addPart(whole, doc *api.Policy) {
+	r := &resolved{doc: doc, whole: whole, policy: resolve(doc, ""), format: c.format, sets: map[string]*LimitSet{}}
+	r.overrides = c.overrides[whole.Name] // they apply to anonymous takes, too
 	c.revisions[policyRevision{doc.Name, doc.Revision}] = r
 	c.memoryModes[doc.Name] = c.memoryModes[doc.Name] || r.policy.Mode != wire.ModeStrict
 }
@@ -304,16 +313,17 @@ func inheritWarnAt(override, policy []api.Limit) {
 
 // target returns the override or the ban that a command writes or removes.
 func (b *catalogBody) target() api.OverrideID {
-	return cmp.Or(b.Override.ID(), api.OverrideID{Key: b.Key, Action: b.Action})
+	return cmp.Or(b.Override.ID(), api.Override{Key: b.Key, Action: b.Action}.ID())
 }
 
 func (c *Catalog) editOverrides(doc *api.Policy, b *catalogBody) {
 	all, made := c.overrides[doc.Name], change{revision: c.revision + 1}
 	var changed bool
 	if b.Override.Revision = made.revision; b.Override.Key != "" {
-		changed = all.Put(b.Override, c.now, c.format)
+		changed = all.Put(doc, b.Override, c.now, c.format)
 	} else {
-		changed, made.removed = all.Remove(b.target(), made.revision), b.target()
+		changed = all.Remove(api.OverrideID{Key: b.Key, Action: b.Action, Kind: b.Kind}, made.revision)
+		made.removed = b.target()
 	}
 	if changed {
 		c.revision, c.overrides[doc.Name] = made.revision, all
@@ -326,7 +336,7 @@ func (c *Catalog) editOverrides(doc *api.Policy, b *catalogBody) {
 func (c *Catalog) expire() {
 	next := c.revision + 1
 	for name, all := range c.overrides {
-		if all.expire(c.now, next) {
+		if all.expire(c.current[name], c.now, next) {
 			c.revision, c.overrides[name] = next, all
 			c.store(*c.current[name])
 			c.histories[name].add(change{revision: next, expiry: true})

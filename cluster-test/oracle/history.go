@@ -38,8 +38,8 @@ func (c *Catalog) onlyOthersChanged(doc *api.Policy, b *catalogBody) bool {
 	if h.edited > since && !b.OnlyTarget {
 		return false
 	}
-	if s := c.overrides[doc.Name].stacks[key]; s != nil {
-		return s[0].Revision <= since
+	if revision := c.overrides[doc.Name].revisionOf(key); revision != 0 {
+		return revision <= since
 	}
 	newer := slices.DeleteFunc(slices.Clone(h.changes), func(c change) bool { return c.revision <= since })
 	return b.OnlyTarget || len(newer) < keptChanges &&

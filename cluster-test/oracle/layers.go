@@ -12,10 +12,14 @@ import (
 )
 
 // This file models what a policy says about particular keys. The rules are in docs/overrides.md. It has no networks.
+// From format 11 on, its stacks hold only bans, and terms.go has the rest.
+
+const termsFormat = 11
 
 // Overrides is a model of the overrides and bans of a policy. The zero value has none. A change leaves earlier copies alone.
 type Overrides struct {
-	stacks map[api.OverrideID]stack // a ban is a stack of its own
+	stacks  map[api.OverrideID]stack // a ban is a stack of its own
+	targets map[string]target        // by key or pattern
 }
 
 // stack holds the layers of a key or a pattern. The first one applies.
@@ -43,13 +47,17 @@ func (l layer) billingDay() int64 {
 func (s stack) without(drop func(layer) bool) stack { return slices.DeleteFunc(slices.Clone(s), drop) }
 
 func (o Overrides) clone() Overrides {
-	c := Overrides{map[api.OverrideID]stack{}}
+	c := Overrides{map[api.OverrideID]stack{}, map[string]target{}}
 	maps.Copy(c.stacks, o.stacks)
+	maps.Copy(c.targets, o.targets)
 	return c
 }
 
-// Put writes an override or a ban at a cluster time, and reports whether that changes anything.
-func (o *Overrides) Put(doc api.Override, now uint64, format int) bool {
+// Put writes an override or a ban of the policy p at a cluster time, and reports whether that changes anything.
+func (o *Overrides) Put(p *api.Policy, doc api.Override, now uint64, format int) bool {
+	if format >= termsFormat && doc.Action != api.ActionBan {
+		return o.setTerms(doc.Key, o.termsAfter(p, doc, now), doc.Revision)
+	}
 	had, top := o.stacks[doc.ID()], layer{Override: doc, isPaid: doc.Then != nil && format >= 6}
 	if top.Then = nil; doc.TTL != 0 {
 		top.expires = now + uint64(doc.TTL)
@@ -91,8 +99,11 @@ func (o Overrides) billingDay(key string) (day int64) {
 	return day
 }
 
-// Remove lifts a ban, or takes the top off a stack. It reports whether there was any.
+// Remove lifts a ban, removes terms, or takes the top off a stack. It reports whether that changes anything.
 func (o *Overrides) Remove(id api.OverrideID, revision uint64) bool {
+	if old, hasTerms := o.targets[id.Key]; hasTerms && id.Action != api.ActionBan {
+		return o.setTerms(id.Key, old.terms.afterRemoval(id), revision)
+	}
 	s := o.stacks[id]
 	if s != nil {
 		o.shorten(id, s[1:], revision)
@@ -101,7 +112,10 @@ func (o *Overrides) Remove(id api.OverrideID, revision uint64) bool {
 }
 
 // expire removes the layers that have expired by a cluster time, and reports whether there were any.
-func (o *Overrides) expire(now, revision uint64) (found bool) {
+func (o *Overrides) expire(p *api.Policy, now, revision uint64) (found bool) {
+	for key, old := range o.targets {
+		found = o.setTerms(key, old.terms.afterExpiry(p, now), revision) || found
+	}
 	for id, s := range o.stacks {
 		if rest := s.without(func(l layer) bool { return l.expires != 0 && l.expires <= now }); len(rest) < len(s) {
 			o.shorten(id, rest, revision)
@@ -109,6 +123,17 @@ func (o *Overrides) expire(now, revision uint64) (found bool) {
 		}
 	}
 	return found
+}
+
+// revisionOf returns the revision of the last change to a target or a ban, or 0 if it has nothing.
+func (o Overrides) revisionOf(id api.OverrideID) uint64 {
+	if s := o.stacks[id]; s != nil {
+		return s[0].Revision
+	}
+	if id.Action == api.ActionBan {
+		return 0
+	}
+	return o.targets[id.Key].revision
 }
 
 func (o *Overrides) shorten(id api.OverrideID, rest stack, revision uint64) {
@@ -150,11 +175,22 @@ func (o Overrides) Action(key string) string {
 	if stacks := o.matching(key, ""); stacks != nil {
 		return stacks[0][0].Action
 	}
-	return ""
+	return o.actionOfTerms(key)
 }
 
 // Set returns the limits of a key of a policy, in a cluster with this format.
 func (o Overrides) Set(doc *api.Policy, key string, format int) *LimitSet {
+	return o.setIn(doc, key, false, format)
+}
+
+// setIn is like [Overrides.Set], and can use the anonymous part of the policy.
+func (o Overrides) setIn(doc *api.Policy, key string, isAnonymous bool, format int) *LimitSet {
+	if format >= termsFormat {
+		return o.setOfTerms(doc, key, isAnonymous)
+	}
+	if isAnonymous {
+		doc = anonymousPart(doc)
+	}
 	layers := o.layersOf(key)
 	s := resolveLayers(layers, doc, o.Action(key), format)
 	s.keepsLimits = format >= 5 && s.Action != wire.NoAction && (layers == nil || layers[0].Action == "")

@@ -149,7 +149,7 @@ func (c *Caller) support(policy, key string) {
 	case 2:
 		op.Kind = wire.Reset
 	default:
-		limit := pick(c.rng, []string{keptName, keptName, renamed})
+		limit := pick(c.rng, []string{keptName, keptName, added})
 		op.Kind, op.Costs = wire.SetUsed, map[string]int64{limit: c.rng.Int64N(30)}
 	}
 	c.sendBilled(op)

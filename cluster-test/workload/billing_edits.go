@@ -8,8 +8,8 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// renamed is what some overrides call the limit with keep.
-const renamed = "renamed"
+// added is the name under which some overrides add a limit with the same windows as the one with keep.
+const added = "added"
 
 var billingPeriods = []api.Duration{
 	api.Duration(time.Second), api.Duration(2 * time.Second), api.Duration(3 * time.Second),
@@ -68,15 +68,17 @@ func (c *Caller) overrideBilled(p *api.Policy) {
 	own := keptLimit(5+c.rng.Int64N(100), p.Limits[0].Per)
 	own.Keep = 0
 	switch c.rng.IntN(16) {
-	case 0: // only another rate
+	case 0, 11:
+		own = api.Limit{Name: keptName, Rate: own.Rate}
 	case 1:
-		own.Name = renamed
+		own.Name = added
 	case 2:
 		own.Per = pick(c.rng, billingPeriods)
 	case 3:
 		own.Per, own.StartsOn = api.Month, 1+c.rng.Int64N(31)
 	case 4:
 		own = bucket(pick(c.rng, []string{"burst", keptName}), 20, time.Second, 20)
+		own.Algorithm = api.AlgorithmTokenBucket
 	case 5, 6:
 		o.Action = pick(c.rng, []string{api.ActionAllow, api.ActionDeny})
 	case 7, 8, 9, 10:

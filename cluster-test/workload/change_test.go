@@ -22,6 +22,9 @@ func TestTheEditorChangesEveryFieldInBothDirections(t *testing.T) {
 	note := func(before, after any) {
 		for field, old := range reflect.ValueOf(before).Fields() {
 			name := reflect.TypeOf(before).Name() + "." + field.Name
+			if isOnlyForOverrides := name == "Limit.Stated" || name == "Limit.isPlain"; isOnlyForOverrides {
+				continue
+			}
 			if seen[name] == nil {
 				seen[name] = map[int]bool{}
 			}

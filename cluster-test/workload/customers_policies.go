@@ -50,6 +50,7 @@ func drawCustomers(rng *rand.Rand) []api.Policy {
 
 func drawPlans(rng *rand.Rand) map[string][]api.Limit {
 	return map[string][]api.Limit{
+		"none": {}, // assigning it cancels everything
 		"free": {{Name: keptName, Rate: rng.Int64N(2)}},
 		"pro":  {{Name: keptName, Rate: 15 + rng.Int64N(15)}, {Name: "burst", Rate: 20 + rng.Int64N(20)}},
 	}
@@ -80,7 +81,6 @@ var customerChanges = []change{
 
 // EditCustomers changes one of these policies or an override or a ban of a customer, and returns the policy's name.
 func (c *Caller) EditCustomers() string {
-	key := c.anyTag() + pick(c.rng, append(slices.Clip(userNames), "*"))
 	switch k := c.rng.IntN(14); {
 	case k > 10: // users are left out, because a banned one's overdraw counts only for its organization
 		name := pick(c.rng, []string{team, team, prepaid, worker})
@@ -92,17 +92,44 @@ func (c *Caller) EditCustomers() string {
 		p := changed(c.rng, pick(c.rng, c.w.Policies.customers[unedited:]), customerChanges)
 		_ = c.put(p)
 		return p.Name
-	case k < 4:
-		c.removeOverride(user, key)
-	default:
-		c.putOverride(user, c.drawPlan(key))
+	}
+	tag, name := c.anyTag(), pick(c.rng, userNames)
+	for range 1 + c.rng.IntN(6) { // layers meet only if one customer gets several
+		c.editTerms(tag + pick(c.rng, []string{name, name, "*"}))
 	}
 	return user
 }
 
-// drawPlan returns a plan or a trial for a key. A trial may name the plan that follows it.
+// editTerms writes or removes one layer of a key or a pattern of users.
+func (c *Caller) editTerms(key string) {
+	switch k := c.rng.IntN(10); {
+	case k < 2:
+		c.removeOverride(user, key)
+	case k < 6:
+		c.putOverride(user, c.drawPlan(key))
+	default:
+		c.putOverride(user, api.Override{Key: key, Limits: drawUserChanges(c.rng), TTL: c.drawTTL()})
+	}
+}
+
+// drawUserChanges returns a contract or a boost. Its numbers can be below, between or above those of the plans.
+func drawUserChanges(rng *rand.Rand) []api.Limit {
+	quota := api.Limit{Name: keptName, Rate: 1 + rng.Int64N(40)}
+	burst := api.Limit{Name: "burst", Rate: 12 + rng.Int64N(40)}
+	switch rng.IntN(8) {
+	case 0:
+		quota.Rate, quota.Stated = 0, "rate" // which leaves only credits
+	case 1:
+		quota.Overage = true
+	case 2:
+		quota.Rate, quota.Stated = 0, "overage" // turns that off, and inherits the rate
+	}
+	return pick(rng, [][]api.Limit{{quota}, {quota}, {burst}, {quota, burst}})
+}
+
+// drawPlan returns a plan, a trial, or a plan with a successor.
 func (c *Caller) drawPlan(key string) api.Override {
-	plans := []string{"free", "pro"}
+	plans := []string{"none", "free", "free", "pro", "pro", "pro"}
 	o := api.Override{Key: key, Plan: pick(c.rng, plans), TTL: c.drawTTL()}
 	if o.TTL != 0 && c.rng.IntN(2) == 0 {
 		o.Then = &api.Override{Plan: pick(c.rng, plans)}
@@ -115,7 +142,7 @@ func (c *Caller) denyOrPardonTeam() string {
 	if c.rng.IntN(3) == 0 {
 		c.putOverride(team, api.Override{Key: c.anyTag(), Action: api.ActionDeny, TTL: c.drawTTL()})
 	} else {
-		c.removeOverride(team, c.anyTag())
+		c.remove(team, api.OverrideID{Key: c.anyTag(), Action: api.ActionDeny})
 	}
 	return team
 }

@@ -1,8 +1,10 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"net/url"
 	"time"
 
@@ -49,7 +51,7 @@ func (c *Caller) edit(e *editedPolicy) {
 	case n < 8 && isBilled(e.Name):
 		c.overrideBilled(&e.Policy)
 	case n < 6:
-		c.override(e.Name)
+		c.override(&e.Policy)
 	default:
 		if p := changed(c.rng, e.Policy, e.changes); c.put(p) == nil {
 			e.Policy = p
@@ -58,30 +60,47 @@ func (c *Caller) edit(e *editedPolicy) {
 }
 
 // override adds or deletes an override or a ban.
-func (c *Caller) override(name string) {
+func (c *Caller) override(p *api.Policy) {
 	keys := []string{"*", "{t*", "{t1}*", "{t2}-0", "{t3}-1"}
 	key := pick(c.rng, keys)
 	switch c.rng.IntN(4) {
 	case 0:
-		c.banOrLift(name, keys...)
+		c.banOrLift(p.Name, keys...)
 		return
 	case 1:
-		c.removeOverride(name, key)
+		c.removeOverride(p.Name, key)
 		return
 	}
-	o := api.Override{Key: key, Limits: []api.Limit{drawLimit(c.rng, "only")}}
-	if c.rng.IntN(3) == 0 { // keys then have used far more than their policy allows when it ends
-		o.Limits[0].Rate *= 100
-		o.Limits[0].Burst *= 100
-	}
-	if name == "jobs" && c.rng.IntN(2) == 0 {
+	o := api.Override{Key: key, Limits: []api.Limit{drawLimitChange(c.rng, pick(c.rng, p.Limits))}}
+	if p.Name == "jobs" && c.rng.IntN(2) == 0 {
 		o.Limits = []api.Limit{drawPermits(c.rng)}
 	}
 	if c.rng.IntN(4) == 0 {
 		o.Limits, o.Action = nil, pick(c.rng, []string{api.ActionAllow, api.ActionDeny})
 	}
 	o.TTL = c.drawTTL()
-	c.putOverride(name, o)
+	c.putOverride(p.Name, o)
+}
+
+// drawLimitChange returns a limit of a contract or a boost, which changes l in part or whole, or adds a limit.
+func drawLimitChange(rng *rand.Rand, l api.Limit) api.Limit {
+	drawn := drawLimit(rng, l.Name)
+	if rng.IntN(3) == 0 { // keys then have used far more than their policy allows when it ends
+		drawn.Rate *= 100
+		drawn.Burst *= 100
+	}
+	drawn.Algorithm = cmp.Or(drawn.Algorithm, api.AlgorithmTokenBucket)
+	switch n := rng.IntN(8); {
+	case n < 2 && l.Max == 0:
+		return api.Limit{Name: l.Name, Rate: drawn.Rate}
+	case n == 2 && l.Burst != 0:
+		return api.Limit{Name: l.Name, Burst: drawn.Rate}
+	case n == 3 && l.Max == 0:
+		return api.Limit{Name: l.Name, Rate: drawn.Rate, Per: l.Per}
+	case n == 4:
+		drawn.Name = pick(rng, []string{"only", "added"}) // anonymous limits have the first name
+	}
+	return drawn
 }
 
 // put writes a policy with the Go client or through a random node. It forces the edit, because the checkers

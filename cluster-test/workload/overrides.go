@@ -22,25 +22,37 @@ func (w *Workload) noteEdit(e OverrideEdit) {
 	}
 }
 
+// putOverride writes o. For [Workload.OnOverrideEdit], a change with a period must state its algorithm and its burst.
 func (c *Caller) putOverride(policy string, o api.Override) {
-	stored, err := c.cl.PutOverride(context.Background(), policy, o, client.Force())
-	if o.Limits = stored.Limits; err == nil { // with their defaults
+	if _, err := c.cl.PutOverride(context.Background(), policy, o, client.Force()); err == nil {
 		c.w.noteEdit(OverrideEdit{Policy: policy, Put: &o})
 	}
 }
 
-// removeOverride reports whether it has certainly removed one.
-func (c *Caller) removeOverride(policy, key string) bool {
-	err := c.cl.DeleteOverride(context.Background(), policy, key)
-	if err == nil {
-		c.w.noteEdit(OverrideEdit{Policy: policy, Removed: &api.OverrideID{Key: key}})
-	}
-	return err == nil
+// removals has what a removal can name. Those that usually find something are more frequent.
+var removals = []api.OverrideID{
+	{}, {}, {Kind: api.KindPlan}, {Kind: api.KindPlan},
+	{Kind: api.KindTrial}, {Kind: api.KindContract}, {Kind: api.KindBoost},
+	{Action: api.ActionAllow}, {Action: api.ActionDeny},
 }
 
-func (c *Caller) lift(policy string, ban api.OverrideID) {
-	if c.cl.LiftPatternBan(context.Background(), policy, ban.Key) == nil {
-		c.w.noteEdit(OverrideEdit{Policy: policy, Removed: &ban})
+// removeOverride removes a random layer of a key or a pattern, which may not have that layer.
+func (c *Caller) removeOverride(policy, key string) {
+	id := pick(c.rng, removals)
+	id.Key = key
+	c.remove(policy, id)
+}
+
+func (c *Caller) remove(policy string, id api.OverrideID) {
+	var opts []client.PolicyOption
+	if id.Kind != "" {
+		opts = append(opts, client.Kind(id.Kind))
+	}
+	if id.Action != "" {
+		opts = append(opts, client.Action(id.Action))
+	}
+	if c.cl.DeleteOverride(context.Background(), policy, id.Key, opts...) == nil {
+		c.w.noteEdit(OverrideEdit{Policy: policy, Removed: &id})
 	}
 }
 
@@ -53,7 +65,7 @@ func (c *Caller) banOrLift(policy string, keys ...string) {
 		return
 	}
 	for _, id := range c.banned[policy] {
-		c.lift(policy, id)
+		c.remove(policy, id)
 	}
 	delete(c.banned, policy)
 }
@@ -71,7 +83,6 @@ func (c *Caller) drawTTL() api.Duration {
 
 // ClearPattern removes all overrides of the pattern "*" from a policy, and its ban.
 func (c *Caller) ClearPattern(policy string) {
-	for c.removeOverride(policy, "*") {
-	}
-	c.lift(policy, api.OverrideID{Key: "*", Action: api.ActionBan})
+	c.remove(policy, api.OverrideID{Key: "*", Kind: api.KindPlan})
+	c.remove(policy, api.OverrideID{Key: "*", Action: api.ActionBan})
 }
