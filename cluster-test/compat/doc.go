@@ -5,7 +5,7 @@
 // make check builds only the last release. The build tag release, which make release-check sets, adds all older ones.
 //
 // The state machines are also compared directly: package randomlog generates logs, and package script replays them in
-// both source trees.
+// both source trees. Package catalogscript does the same for the catalog.
 //
 // To add a release, add its commit to releases in releases_test.go. If it has a new format, also raise
 // releasedFormat in fsm/format_test.go, and add its features to package randomlog.

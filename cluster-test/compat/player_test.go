@@ -17,13 +17,13 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-// player returns the path of testdata/player, built with the state machine of a release. The program imports internal
-// packages, so an overlay puts its files into the release's module.
-func (v *version) player(t *testing.T) string {
+// playerOf returns the path of a program that plays the scripts of a package with the state machines of a release. Both
+// import internal packages, so an overlay puts their files into the release's module.
+func (v *version) playerOf(t *testing.T, scripts, program string) string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	const dir, program = "cluster-test/compat", "testdata/player"
-	files, err := filepath.Glob("script/*.go")
+	const dir = "cluster-test/compat"
+	files, err := filepath.Glob(scripts + "/*.go")
 	testutil.Must(t, err)
 	// Players never print steps or facts, and this file imports a package whose path differs between releases.
 	files = slices.DeleteFunc(files, func(file string) bool { return file == "script/step_text.go" })
@@ -45,7 +45,12 @@ func (v *version) player(t *testing.T) string {
 
 // startPlayer starts the player of a release, and returns a function that is like [script.PlayAll].
 func (v *version) startPlayer(t *testing.T) func([]script.Step) [][]script.Fact {
-	cmd := exec.Command(v.player(t))
+	return connectTo[[]script.Step, [][]script.Fact](t, v.playerOf(t, "script", "testdata/player"))
+}
+
+// connectTo starts a player, and returns a function that sends it a script and returns its response.
+func connectTo[Script, Response any](t *testing.T, path string) func(Script) Response {
+	cmd := exec.Command(path)
 	cmd.Stderr = os.Stderr
 	stdin, err := cmd.StdinPipe()
 	testutil.Must(t, err)
@@ -58,9 +63,9 @@ func (v *version) startPlayer(t *testing.T) func([]script.Step) [][]script.Fact 
 	})
 
 	scripts, answers := gob.NewEncoder(stdin), gob.NewDecoder(stdout)
-	return func(steps []script.Step) (facts [][]script.Fact) {
-		testutil.Must(t, scripts.Encode(steps))
-		testutil.Must(t, answers.Decode(&facts))
-		return facts
+	return func(s Script) (response Response) {
+		testutil.Must(t, scripts.Encode(s))
+		testutil.Must(t, answers.Decode(&response))
+		return response
 	}
 }
