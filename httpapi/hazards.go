@@ -31,6 +31,7 @@ func (h *Handler) refuseHazards(r *request, e editRequest, find func(hazards.Sto
 			}
 			return overrides.Of(overrides.Applying(explainID(p, id, now), id))
 		},
+		Limits: func(part *api.Policy, id api.OverrideID) []api.Limit { return limitsOfID(p, part, id, now) },
 		IsUsed: func(key string) bool {
 			anonymous := policy.AnonymousPart(&p.Doc)
 			return lookup.hasSpent(&p.Doc, key) || anonymous != nil && lookup.hasSpent(anonymous, key)
@@ -45,11 +46,21 @@ func explainID(p *catalogfsm.Policy, id api.OverrideID, now uint64) *api.Explana
 	return x
 }
 
+// limitsOfID returns the limits of an id's keys in part, which is the document of p or its anonymous part.
+func limitsOfID(p *catalogfsm.Policy, part *api.Policy, id api.OverrideID, now uint64) []api.Limit {
+	var x api.Explanation
+	p.ExplainLayers(cmp.Or(id.Key, id.Network), part.Name != p.Doc.Name, now, &x)
+	return x.Terms
+}
+
 // admitOverrides is [Handler.refuseHazards] for an edit of overrides.
 func (h *Handler) admitOverrides(r *request, e editRequest, put []api.Override, removed []api.OverrideID) error {
 	return h.refuseHazards(r, e, func(stored hazards.Stored) []hazards.Hazard {
-		isChange := func(o api.Override) bool { return o.Limits != nil }            // force doesn't make it valid
-		if stored.Policy == nil || e.force && !slices.ContainsFunc(put, isChange) { // the catalog rejects an unknown policy
+		if stored.Policy == nil { // the catalog rejects an unknown policy
+			return nil
+		}
+		mayBeInvalid := func(o api.Override) bool { return o.Limits != nil }
+		if e.force && !slices.ContainsFunc(put, mayBeInvalid) {
 			return nil
 		}
 		return hazards.OfOverrides(stored, put, removed)

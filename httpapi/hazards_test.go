@@ -63,16 +63,9 @@ func TestAHarmfulEditIsRefusedUnlessForced(t *testing.T) {
 		"a forged address":       {unbilled + "}", []string{"PUT  " + checkBy(`"header:X-Forwarded-For"`)}, "use address"},
 		"address before network": {unbilled + "}", []string{"PUT  " + checkBy(`"address","network"`)}, "use two policies"},
 
-		"only the short limit": {withPlans + "}", []string{`PUT /overrides {"key":"k","limits":[` + perSecond + `]}`}, "lose its quota (m: "},
-		"only the short limit, in a batch": {limitsOf(perSecond, daily),
-			[]string{`PATCH /overrides {"put":[{"key":"x","action":"deny"},{"key":"k","limits":[` + perSecond + `]}]}`}, "lose its quota"},
-		"unnamed custom limits": {withPlans + "}", []string{`PUT /overrides {"key":"k","limits":[` + second + `,` + month + `]}`}, "write name: m"},
-		"a contract without the billing day": {withPlans + "}", []string{`PUT /overrides {"key":"k","plan":"pro","starts_on":17}`,
-			`PUT /overrides {"key":"k","limits":[` + perMonth + `]}`}, "day 1 instead of day 17"},
+		"unnamed custom limits":   {withPlans + "}", []string{`PUT /overrides {"key":"k","limits":[` + second + `,` + month + `]}`}, "use its name"},
 		"an address with a port":  {unbilled + "}", []string{ban(`"key":"203.0.113.8:4431"`)}, "use 203.0.113.8"},
 		"an address with a space": {unbilled + "}", []string{ban(`"key":"203.0.113.8 "`)}, "use 203.0.113.8"},
-		"a merge without an end": {withPlans + "}", []string{`PUT /overrides {"key":"k","plan":"pro"}`,
-			`PUT /overrides {"key":"k","merge":true,"limits":[{"name":"a","rate":7}]}`}, "off the plan pro"},
 
 		"an IPv6 address":              {unbilled + "}", []string{ban(`"key":"2001:db8:1:2::7"`)}, "use the network 2001:db8:1:2::/64"},
 		"an IPv6 address as a network": {unbilled + "}", []string{ban(`"network":"2001:db8:1:2::7"`)}, "use the network 2001:db8:1:2::/64"},
@@ -95,15 +88,9 @@ func TestAHarmfulEditIsRefusedUnlessForced(t *testing.T) {
 		"a raw secret behind a CDN": {checkBy(`"secret:K","header:CF-Connecting-IP"`), []string{ban(`"key":"sk_1"`)}, keyhash.Of("sk_1")},
 		"an exemption and a ban together": {unbilled + "}", []string{
 			`PATCH /overrides {"put":[{"network":"10.0.0.0/8","action":"allow"},{"network":"10.0.0.0/7","action":"ban"}]}`}, "exempts"},
-		"only the short limit, after a temporary allow": {withPlans + "}", []string{`PUT /overrides {"key":"k","action":"allow","ttl":"1h"}`,
-			`PUT /overrides {"key":"k","limits":[` + perSecond + `]}`}, "lose its quota"},
 		"a header in front": {checkBy(`"header:K"`), []string{ban(`"key":"k"`), "PUT  " + checkBy(`"header:L","header:K"`)}, "the ban of k"},
-		"a file over a contract": {unbilled + "}", []string{`PUT /overrides {"key":"k","limits":[` + perSecond + `,` + perMonth + `]}`,
-			`PUT /overrides {"key":"k","from_file":true,"limits":[` + perSecond + `]}`}, "lose its quota"},
-		"only the short limit, after an allow": {withPlans + "}", []string{`PUT /overrides {"key":"k","action":"allow"}`,
-			`PUT /overrides {"key":"k","limits":[` + perSecond + `]}`}, "lose its quota"},
 		"a shorter window for a bill": {limitsOf(perMonth),
-			[]string{`PUT /overrides {"key":"k","limits":[{"name":"m","algorithm":"fixed_window","rate":9,"per":"1h"}]}`}, "lose its quota"},
+			[]string{`PUT /overrides {"key":"k","limits":[{"name":"m","algorithm":"fixed_window","rate":9,"per":"1h"}]}`}, "lose its billed quota"},
 		"dropping a header": {checkBy(`"header:K"`), []string{ban(`"key":"k"`), "PUT  " + checkBy(`"address"`)}, "the ban of k"},
 
 		"an exemption beside a header": {checkBy(`"header:K"`), []string{ownLAN}, "use secret:K"},
@@ -151,8 +138,8 @@ func TestRoutineEditsNeedNoForce(t *testing.T) {
 		"a limit on trial": {"PUT  " + limitsOf(perSecond, `{"name":"d","rate":9,"per":"24h","enforcement":"shadow"}`),
 			put(`"key":"k","limits":[` + perSecond + `]`), "PUT  " + limitsOf(perSecond, `{"name":"e","rate":9,"per":"24h"}`)},
 		"retiring a quota in a file": {"PUT  " + limitsOf(perSecond, perMonth),
-			put(`"key":"k","from_file":true,"limits":[` + perSecond + `,` + perMonth + `]`), "PUT  " + unbilled + "}",
-			put(`"key":"k","from_file":true,"limits":[` + perSecond + `]`)},
+			put(`"key":"k","from_file":true,"limits":[` + perSecond + `,` + perMonth + `]`),
+			put(`"key":"k","from_file":true,"limits":[` + perSecond + `]`), "PUT  " + unbilled + "}"},
 		"a purge": {"PUT  " + unbilled + "}", put(`"key":"k","action":"ban"`), "DELETE ?purge=true "},
 		"a file after a billing day": {"PUT  " + withPlans + "}", put(`"key":"k","plan":"pro","starts_on":17`),
 			put(`"key":"k","from_file":true,"limits":[` + perMonth + `]`)},
@@ -189,8 +176,8 @@ func TestForceDoesNotHelpAnInvalidEdit(t *testing.T) {
 	node.edit("PUT  "+withPlans+"}", "")
 	wantProblem(t, node.edit("PUT  "+unbilled+`,"mode":"auto","hot_keys":["{big}*"]}`, "?force=true"),
 		api.InvalidPolicy, "would match nothing")
-	wantProblem(t, node.edit(`PUT /overrides {"key":"k","limits":[{"name":"a","rate":0},`+perMonth+`]}`, "?force=true"),
-		api.InvalidPolicy, "use the action deny")
+	wantProblem(t, node.edit(`PUT /overrides {"key":"k","limits":[{"name":"b","rate":1}]}`, "?force=true"),
+		api.InvalidPolicy, "use a or m")
 }
 
 func TestAMonthImpliesAFixedWindow(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/policy/policydoc"
 	"github.com/rlstore/rlstore/internal/security/access"
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -33,6 +34,7 @@ type testNode struct {
 	memory *fairshare.Budget // for requests in flight
 	*memnode.Node
 	t       testing.TB
+	format  uint8 // at the start
 	handler *Handler
 	server  *Server
 	addr    string       // of server
@@ -43,8 +45,9 @@ type testNode struct {
 	fail      error                                   // if not nil, all batches fail with it
 	intercept func(shard uint32, p *limiter.Proposal) // if not nil, it gets all batches
 	checks    []api.ReadinessCheck
-	staleView *catalogfsm.View // if not nil, this node's copy of the catalog, which is out of date
-	changeErr error            // if not nil, changes of the catalog fail with it
+	staleView *catalogfsm.View               // if not nil, this node's copy of the catalog, which is out of date
+	changeErr error                          // if not nil, changes of the catalog fail with it
+	onChange  func(catalogfsm.Command) error // if not nil, it gets each change first, and may fail it
 }
 
 const testPolicies = `
@@ -70,8 +73,14 @@ func withMemory(bytes int) func(*Config) {
 
 // newTestNode returns a node with testPolicies, which have the revisions 2, 3 and 4.
 func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
+	return newNodeInFormat(t, header.Newest, change...)
+}
+
+// newNodeInFormat is like newTestNode, for a cluster that uses a format.
+func newNodeInFormat(t testing.TB, format uint8, change ...func(*Config)) *testNode {
 	node := &testNode{
 		t:      t,
+		format: format,
 		leader: limiter.Leader{MemberID: "n1", HTTP: "http://n1", Local: true, Known: true},
 		checks: []api.ReadinessCheck{{Name: "catalog", OK: true}, {Name: "shards", OK: true}},
 	}
@@ -113,7 +122,7 @@ func n2IsDown(context.Context, any) (map[string]json.RawMessage, []string) {
 func (node *testNode) reset() {
 	var err error
 	now := func() time.Time { return time.Unix(0, node.elapsed.Load()) }
-	node.Node, err = memnode.New(memnode.Config{Shards: 2, Now: now})
+	node.Node, err = memnode.New(memnode.Config{Shards: 2, Now: now, Format: node.format})
 	testutil.Must(node.t, err)
 	node.addPolicies(testPolicies)
 }
@@ -208,6 +217,11 @@ func (node *testNode) ChangeCatalog(_ context.Context, c catalogfsm.Command) (ca
 	defer node.mu.Unlock()
 	if node.changeErr != nil {
 		return catalogfsm.Result{}, node.changeErr
+	}
+	if node.onChange != nil {
+		if err := node.onChange(c); err != nil {
+			return catalogfsm.Result{}, err
+		}
 	}
 	return node.Change(c)
 }

@@ -3,182 +3,320 @@ package httpapi
 import (
 	"encoding/json"
 	"fmt"
-	"reflect"
 	"regexp"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/policy/describe"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-func newMeteredNode(t *testing.T) (put func(body string, headers ...string) response) {
-	node := newTestNode(t)
-	wantResponse(t, node.do("PUT", "/v1/policies/shop", `{"limits":[{"name":"burst","rate":10,"per":"1s","burst":20},
-		{"name":"month","algorithm":"fixed_window","rate":100,"per":"month","keep":12,"headroom":"10%"}],
-		"plans":{"free":[],"metered":[{"name":"month","rate":500,"overage":true}],"closed":[{"name":"month","rate":0}]}}`,
-		jsonType), 201)
-	return func(body string, headers ...string) response {
-		return node.do("PUT", "/v1/policies/shop/overrides?force=true", body, append(headers, jsonType)...)
+// unfinalized is the format of 0.16.0.
+const unfinalized = 10
+
+func inEachFormat(t *testing.T, test func(t *testing.T, node *testNode)) {
+	t.Helper()
+	for _, format := range []uint8{unfinalized, header.Newest} {
+		t.Run(fmt.Sprint("format ", format), func(t *testing.T) { test(t, newNodeInFormat(t, format)) })
 	}
 }
 
-const raiseBurst = `"merge":true,"limits":[{"name":"burst","burst":900}]`
+const (
+	shopLimits = `"limits":[{"name":"burst","rate":10,"per":"1s","burst":20},
+		{"name":"month","rate":100,"per":"month","keep":12}]`
+	shopPlans = `"plans":{"free":[],"pro":[{"name":"month","rate":300}],
+		"metered":[{"name":"month","rate":500,"overage":true}],"closed":[{"name":"month","rate":0}]}`
+	shopPolicy = `{` + shopLimits + `,` + shopPlans + `}`
+
+	raiseBurst = `"limits":[{"name":"burst","burst":900}]`
+	mergeBurst = `"merge":true,` + raiseBurst
+	allLimits  = `"limits":[{"name":"burst","rate":7,"per":"1s"},{"name":"month","rate":70,"per":"month"}]`
+	downgrade  = `"plan":"pro","until":"renewal","then":{"plan":"free"}`
+)
+
+// shop edits the policy p of a node.
+type shop struct {
+	*testNode
+	t *testing.T
+}
+
+func openShop(t *testing.T, node *testNode, policy string) shop {
+	t.Helper()
+	wantResponse(t, node.edit("PUT  "+policy, ""), 201)
+	return shop{node, t}
+}
+
+// try writes the fields of an override. Its key is k, unless they begin with another target.
+func (s shop) try(fields string) response {
+	if !strings.HasPrefix(fields, `"key"`) && !strings.HasPrefix(fields, `"network"`) {
+		fields = `"key":"k",` + fields
+	}
+	return s.edit("PUT /overrides {"+fields+"}", "")
+}
+
+func (s shop) write(writes ...string) {
+	s.t.Helper()
+	for _, fields := range writes {
+		if r := s.try(fields); r.StatusCode > 201 {
+			s.t.Fatalf("%s: %s", fields, r.body)
+		}
+	}
+}
+
+func (s shop) remove(query string) response { return s.edit("DELETE /overrides ", "?key=k"+query) }
+
+func (s shop) explain(key string, anonymous bool) api.Explanation {
+	s.t.Helper()
+	body := fmt.Sprintf(`{"policy":"p","key":%q,"anonymous":%t}`, key, anonymous)
+	return decodeInto[api.Explanation](s.t, s.post("/v1/explain?include=kinds", body))
+}
+
+// wantKinds checks the kinds of the layers of k, from the top down.
+func (s shop) wantKinds(want string) {
+	s.t.Helper()
+	var kinds []string
+	for _, layer := range overrides.Of(s.explain("k", false).Override) {
+		kinds = append(kinds, layer.Kind)
+	}
+	testutil.Equal(s.t, "the layers", strings.Join(kinds, " "), want)
+}
+
+// wantLimits checks a key's limits, each as its name, its rate and what is special about it.
+func (s shop) wantLimits(key, want string) {
+	s.t.Helper()
+	var limits []string
+	for _, l := range s.explain(key, false).Terms {
+		text := fmt.Sprint(l.Name, " ", l.Rate)
+		if l.Burst != 0 && l.Burst != l.Rate {
+			text += fmt.Sprint("/", l.Burst)
+		}
+		if l.Overage {
+			text += "+"
+		}
+		if l.StartsOn != 0 {
+			text += fmt.Sprint(" on ", l.StartsOn)
+		}
+		limits = append(limits, text)
+	}
+	testutil.Equal(s.t, "the limits of "+key, strings.Join(limits, ", "), want)
+}
 
 func TestAMergeKeepsThePlansOverageAndBillingDay(t *testing.T) {
-	put := newMeteredNode(t)
-	put(`{"key":"k","plan":"metered","starts_on":17}`)
-	wantFields(t, put(`{"key":"k","ttl":"1h",`+raiseBurst+`}`), 200,
-		`{"limits":[{"rate":10,"burst":900},{"rate":500,"overage":true,"starts_on":17}],"then":{"plan":"metered"}}`)
-	wantFields(t, put(`{"key":"k","ttl":"1h","merge":true,"limits":[{"name":"month","overage":false}]}`), 200,
-		`{"limits":[{"burst":900},{"rate":500,"starts_on":17}],"dropped":["month"]}`)
+	inEachFormat(t, func(t *testing.T, node *testNode) {
+		s := openShop(t, node, shopPolicy)
+		s.write(`"plan":"metered","starts_on":17`, `"ttl":"1h",`+mergeBurst)
+		s.wantLimits("k", "burst 10/900, month 500+ on 17")
+		s.write(`"ttl":"2h","merge":true,"limits":[{"name":"month","overage":false}]`)
+		s.wantLimits("k", "burst 10/900, month 500 on 17")
 
-	put(`{"key":"vip:*","plan":"metered"}`)
-	wantFields(t, put(`{"key":"vip:1",`+raiseBurst+`}`), 201,
-		`{"limits":[{"burst":900},{"overage":true}],"replaced":[{"key":"vip:1","plan":"metered"}]}`)
-	wantFields(t, put(`{"key":"vip:*",`+raiseBurst+`}`), 200, `{"replaced":[{"plan":"metered"}]}`)
+		s.write(`"key":"vip:*","plan":"metered"`, `"key":"vip:1","ttl":"1h",`+mergeBurst)
+		s.wantLimits("vip:1", "burst 10/900, month 500+")
+	})
 }
 
-func TestAWriteNamesTheBilledLimitsThatItDrops(t *testing.T) {
-	put := newMeteredNode(t)
-	const month = `{"name":"month","algorithm":"fixed_window","rate":9,"per":"month"`
-	for terms, want := range map[string]string{
-		`"limits":[{"name":"burst","rate":99,"per":"1s"}]`: "[month]",
-		`"limits":[` + month + `}],"ttl":"1h"`:             "[month]",
-		`"limits":[` + month + `,"overage":true}]`:         "[]",
-		`"plan":"free"`:    "[month]",
-		`"action":"allow"`: "[month]",
-		`"action":"deny"`:  "[]",
-		raiseBurst:         "[]",
+func TestAChangeThatCannotApplyIsInvalid(t *testing.T) {
+	inEachFormat(t, func(t *testing.T, node *testNode) {
+		s := openShop(t, node, shopPolicy)
+		for limits, want := range map[string]string{
+			`{"name":"brust","rate":5}`:   "use burst or month",
+			`{"rate":5}`:                  "say which limit",
+			`{"rate":0}`:                  "merge only changes named limits",
+			`{"name":"burst"}`:            "changes nothing",
+			`{"name":"month","burst":5}`:  "only token_bucket",
+			`{"name":"burst","rate":"?"}`: "rate",
+		} {
+			wantProblem(t, s.try(`"merge":true,"limits":[`+limits+`]`), api.InvalidPolicy, want)
+		}
+		stale := s.put("/v1/policies/p/overrides", `{"key":"k",`+mergeBurst+`}`, `If-Match: "1"`)
+		wantProblem(t, stale, api.RevisionConflict, "")
+		wantProblem(t, s.put("/v1/policies/none/overrides", `{"key":"k",`+mergeBurst+`}`), api.UnknownPolicy, "")
+	})
+}
+
+func TestAnUnnamedRate0AmongSeveralLimitsDeniesAllTakes(t *testing.T) {
+	inEachFormat(t, func(t *testing.T, node *testNode) {
+		wantFields(t, openShop(t, node, shopPolicy).try(`"limits":[{"rate":0}]`), 201, `{"action":"deny"}`)
+	})
+}
+
+func TestConcurrentChangesAllTakeEffect(t *testing.T) {
+	inEachFormat(t, func(t *testing.T, node *testNode) {
+		s := openShop(t, node, shopPolicy)
+		for i := range 20 {
+			key := fmt.Sprint("k", i)
+			var writers sync.WaitGroup
+			for _, limit := range []string{`{"name":"burst","rate":11}`, `{"name":"month","rate":101}`} {
+				writers.Go(func() { s.try(fmt.Sprintf(`"key":%q,"limits":[%s]`, key, limit)) })
+			}
+			writers.Wait()
+			s.wantLimits(key, "burst 11/20, month 101")
+		}
+	})
+}
+
+func TestAnUnnamedChangeFitsKeysWithAndWithoutAPlan(t *testing.T) {
+	inEachFormat(t, func(t *testing.T, node *testNode) {
+		s := openShop(t, node, `{"limits":[{"name":"own","rate":10,"per":"1s"}],"plans":{"pro":[{"rate":50}]},
+			"anonymous":{"limits":[{"name":"guest","rate":1,"per":"1s"}]}}`)
+		s.write(`"plan":"pro"`, `"ttl":"1h","limits":[{"rate":60}]`, `"ttl":"1h","limits":[{"rate":70,"per":"1s"}]`)
+		s.wantLimits("k", "own 70")
+		s.write(`"network":"10.0.0.0/8","limits":[{"rate":9,"per":"1s"}]`)
+		testutil.Equal(t, "an address", describe.Limits(s.explain("10.0.0.1", true).Terms), "guest: 9 per 1s, burst 9")
+		wantProblem(t, s.try(`"ttl":"1h","limits":[{"name":"guest","rate":5}]`), api.InvalidPolicy, "no effect")
+	})
+}
+
+func TestARemovalNamesItsLayer(t *testing.T) {
+	removals := map[string]func(s shop, name, value string) response{
+		"DELETE": func(s shop, name, value string) response { return s.remove("&" + name + "=" + value) },
+		"PATCH": func(s shop, name, value string) response {
+			return s.edit(fmt.Sprintf(`PATCH /overrides {"delete":[{"key":"k",%q:%q}]}`, name, value), "")
+		},
+	}
+	for _, remove := range removals {
+		for removal, rest := range map[string]string{
+			"kind=plan":     "",
+			"kind=trial":    "action boost contract plan",
+			"kind=contract": "action boost trial plan",
+			"kind=boost":    "action trial contract plan",
+			"action=deny":   "boost trial contract plan",
+			"action=allow":  "action boost trial contract plan",
+			"action=ban":    "action boost trial contract plan",
+		} {
+			s := openShop(t, newTestNode(t), shopPolicy)
+			s.write(`"plan":"pro"`, raiseBurst, `"plan":"metered","ttl":"1h"`, `"ttl":"1h",`+raiseBurst,
+				`"action":"deny"`, `"action":"ban"`)
+			name, value, _ := strings.Cut(removal, "=")
+			for range 2 {
+				testutil.Between(t, removal, remove(s, name, value).StatusCode, 200, 204)
+				s.wantKinds(rest)
+			}
+			testutil.Equal(t, "the ban after "+removal, s.explain("k", false).Ban == nil, value == api.ActionBan)
+			wantProblem(t, remove(s, "kind", "action"), api.InvalidRequest, "invalid kind")
+		}
+	}
+}
+
+func TestAnUnnamedRemovalMustBeUnambiguous(t *testing.T) {
+	s := openShop(t, newTestNode(t), shopPolicy)
+	s.write(`"plan":"pro"`, `"ttl":"1h",`+raiseBurst, `"action":"deny","ttl":"1h"`, `"action":"ban"`)
+	wantResponse(t, s.remove(""), 204)
+	wantProblem(t, s.remove(""), api.Conflict, "a boost and the plan pro")
+	batch := `PATCH /overrides {"delete":[{"key":"k"}],"put":[{"key":"other","plan":"pro"}]}`
+	wantProblem(t, s.edit(batch, "?force=true"), api.Conflict, "nothing was removed")
+	wantProblem(t, s.remove("&kind="), api.InvalidRequest, "kind is empty")
+	wantProblem(t, s.remove("&kind=plan&action=deny"), api.InvalidRequest, "not both")
+	s.wantKinds("boost plan")
+	wantResponse(t, s.remove("&kind=boost"), 204)
+	wantResponse(t, s.remove(""), 204)
+	s.wantKinds("")
+}
+
+// Generated clients reject unknown fields.
+func TestOnlyRequestsForKindsGetNewFields(t *testing.T) {
+	const closed = `{"key":"k","limits":[{"name":"month","rate":0,"overage":false}]}`
+	for _, request := range []string{
+		"GET /overrides ", "GET /revisions ", "PUT /overrides " + closed, `PUT /overrides {"key":"k","plan":"free"}`,
+		`PATCH /overrides {"put":[{"key":"k","plan":"free"}]}`, `POST /v1/explain {"policy":"p","key":"k"}`,
 	} {
-		put(`{"key":"k","plan":"metered"}`)
-		if got := decodeInto[api.Override](t, put(`{"key":"k",`+terms+`}`)).Dropped; fmt.Sprint(got) != want {
-			t.Errorf("%s drops %v, want %s", terms, got, want)
+		for _, query := range []string{"", "?include=limits", "?include=kinds"} {
+			if query == "?include=limits" && request != "GET /revisions " {
+				continue
+			}
+			s := openShop(t, newTestNode(t), shopPolicy)
+			s.write(`"key":"k*",`+raiseBurst, `"plan":"pro"`, closed[1:len(closed)-1], `"action":"ban"`,
+				`"action":"deny"`)
+			r := s.edit(strings.Replace(request, "/v1/explain", "/v1/explain"+query, 1), query)
+			wantResponse(t, r, 200)
+			if query == "?include=kinds" {
+				wantResponse(t, r, 200, `"kind"`, `"stated"`)
+			} else {
+				wantWithout(t, r, `"kind"`, `"stated"`, `"layers"`, `"terms"`, `"merge"`)
+			}
 		}
 	}
 }
 
-func TestAMergeRefusesToDoMoreThanItSays(t *testing.T) {
-	put := newMeteredNode(t)
-	const limits = `"limits":[{"name":"burst","rate":5,"per":"1s"}]`
-	for has, ttl := range map[string]string{
-		`"plan":"metered","ttl":"1h"`:                               `"ttl":"1h",`,
-		`"plan":"metered","until":"renewal","then":{"plan":"free"}`: `"ttl":"1h",`,
-		`"action":"deny"`:                                           ``,
-		`"action":"allow","ttl":"1h"`:                               `"ttl":"1h",`,
-		limits:                                                      `"ttl":"1h",`,
-		limits + `,"ttl":"1h"`:                                      ``,
+func TestWritingBackAnOverrideChangesNothing(t *testing.T) {
+	expiry := regexp.MustCompile(`"expires_in_ms":\d+,`)
+	revision := regexp.MustCompile(`"revision":\d+`)
+	for _, fields := range []string{
+		`"limits":[{"name":"burst","rate":0}]`,
+		`"limits":[{"name":"month","overage":false}]`,
+		`"limits":[{"name":"month","overage":true}]`,
+		`"limits":[{"name":"month","rate":0,"overage":true}]`,
+		`"limits":[{"name":"month","rate":0,"overage":false}]`,
+		`"limits":[{"name":"month","per":"month","overage":true}]`,
+		allLimits, allLimits + `,"until":"renewal"`, raiseBurst + `,"until":"renewal"`,
+		`"plan":"metered","until":"renewal"`, downgrade, `"action":"deny"`,
 	} {
-		put(`{"key":"k",` + has + `}`)
-		wantProblem(t, put(`{"key":"k",`+ttl+raiseBurst+`}`), api.Conflict, "nothing was changed")
+		inEachFormat(t, func(t *testing.T, node *testNode) {
+			s := openShop(t, node, shopPolicy)
+			s.write(`"plan":"pro","starts_on":17`)
+			if r := s.try(fields); r.StatusCode != 200 {
+				testutil.Equal(t, "the format that refuses "+fields, node.format, unfinalized)
+				return
+			}
+			for _, query := range []string{"", "?include=kinds"} {
+				read := func() string {
+					list := decodeInto[struct{ Overrides []json.RawMessage }](t, s.edit("GET /overrides ", query))
+					return expiry.ReplaceAllString(string(list.Overrides[0]), "")
+				}
+				before := read()
+				wantResponse(t, s.edit("PUT /overrides "+before, ""), 200)
+				wantResponse(t, s.edit(`PATCH /overrides {"put":[`+before+`]}`, ""), 200)
+				after := read()
+				if node.format == unfinalized { // it counts each temporary write as a change
+					before, after = revision.ReplaceAllString(before, ""), revision.ReplaceAllString(after, "")
+				}
+				testutil.Equal(t, "the override", after, before)
+			}
+		})
 	}
-	put(`{"key":"k","plan":"closed"}`)
-	wantProblem(t, put(`{"key":"k",`+raiseBurst+`}`), api.InvalidPolicy, "denies all takes")
-	wantProblem(t, put(`{"key":"new",`+raiseBurst+`}`, `If-Match: "1"`), api.RevisionConflict, "")
-	for terms, want := range map[string]string{
-		`"limits":[{"name":"brust","rate":5}]`:   "use burst or month",
-		`"limits":[{"rate":5}]`:                  "name of each limit",
-		`"limits":[{"name":"burst"}]`:            "changes nothing",
-		`"limits":[{"name":"month","burst":5}]`:  "only token_bucket",
-		`"limits":[{"name":"burst","rate":"?"}]`: "rate",
-		`"plan":"free"`:                          "only changes limits",
+}
+
+func TestAPlanThatEndsShortlyAfterARenewalEndsAtIt(t *testing.T) {
+	const daily = `{"limits":[{"name":"burst","algorithm":"fixed_window","rate":9,"per":"24h","keep":1}],
+		"plans":{"free":[],"pro":[]}}`
+	const pro = `"plan":"pro","starts_on":17`
+	for _, c := range []struct{ policy, fields, until, want string }{ // it is 01-02T03:04:05
+		{shopPolicy, pro + `,"then":{"plan":"free"}`, "01-17T14:30:00", "01-17T00:00:00"},
+		{shopPolicy, pro, "02-17T23:59:59", "02-17T00:00:00"},
+		{shopPolicy, `"plan":"pro"`, "02-01T09:00:00", "02-01T00:00:00"},
+		{shopPolicy, pro, "01-18T00:00:00", ""},
+		{shopPolicy, pro, "01-16T23:00:00", ""},
+		{shopPolicy, `"plan":"pro","starts_on":2`, "01-02T09:00:00", ""}, // that renewal has passed
+		{shopPolicy, raiseBurst, "02-01T09:00:00", ""},
+		{shopPolicy, `"action":"deny"`, "02-01T09:00:00", ""},
+		{daily, `"plan":"pro"`, "01-05T04:47:00", "01-05T00:00:00"},
+		{daily, `"plan":"pro"`, "01-05T04:48:00", ""}, // a fifth of the window
+		{withoutKeep(daily), `"plan":"pro"`, "01-05T01:00:00", ""},
 	} {
-		wantProblem(t, put(`{"key":"new","merge":true,`+terms+`}`), api.InvalidPolicy, want)
+		s := openShop(t, newTestNode(t), c.policy)
+		if c.want == "" {
+			c.want = c.until
+		}
+		written := s.try(c.fields + `,"until":"2026-` + c.until + `Z"`)
+		wantFields(t, written, 201, `{"until":"2026-`+c.want+`Z"}`)
 	}
-	batch := newTestNode(t).do("PATCH", overridesPath, `{"put":[{"key":"k",`+raiseBurst+`}]}`, jsonType)
-	wantProblem(t, batch, api.InvalidRequest, "send it with PUT")
+
+	s := openShop(t, newTestNode(t), shopPolicy)
+	const ttl = 30 * 24 * time.Hour // until three hours after the renewal
+	wantFields(t, s.try(fmt.Sprintf(`"plan":"pro","ttl":"%s"`, ttl)), 201,
+		fmt.Sprintf(`{"expires_in_ms":%d}`, ttl.Milliseconds()))
+
+	s = openShop(t, newTestNode(t), withoutKeep(shopPolicy))
+	const late = `"plan":"pro","until":"2026-02-01T09:00:00Z"`
+	s.write(late)
+	wantResponse(t, s.edit("PUT  "+shopPolicy, ""), 200)
+	wantFields(t, s.try(late), 200, `{"until":"2026-02-01T09:00:00Z"}`) // a stored end
 }
 
-func TestConcurrentMergesAllTakeEffect(t *testing.T) {
-	put := newMeteredNode(t)
-	for i := range 20 {
-		merge := func(limit string) response {
-			return put(fmt.Sprintf(`{"key":"k%d","merge":true,"limits":[%s]}`, i, limit))
-		}
-		var writers sync.WaitGroup
-		writers.Go(func() { merge(`{"name":"burst","rate":11}`) })
-		writers.Go(func() { merge(`{"name":"month","rate":101}`) })
-		writers.Wait()
-		wantFields(t, merge(`{"name":"burst","burst":21}`), 200, `{"limits":[{"rate":11,"burst":21},{"rate":101}]}`)
-	}
-}
-
-func TestAMergeMayNotOutlastAPatternsTrial(t *testing.T) {
-	put := newMeteredNode(t)
-	put(`{"key":"trial:*","plan":"metered","ttl":"14d"}`)
-	for _, end := range []string{``, `"ttl":"15d",`} {
-		wantProblem(t, put(`{"key":"trial:1",`+end+raiseBurst+`}`), api.Conflict, "a ttl of at most")
-	}
-	wantFields(t, put(`{"key":"trial:1","ttl":"1d",`+raiseBurst+`}`), 201, `{"limits":[{"burst":900},{"rate":500}]}`)
-}
-
-func TestTheAdviceOfARefusedMergeKeepsThePlansAndTheirEnds(t *testing.T) {
-	const limits = `"limits":[{"name":"burst","rate":5,"per":"1s"}]`
-	advice := regexp.MustCompile(`(a larger plan with|give it) (?:the|a) (ttl|until) (?:of at most )?([^ ,]+)`)
-	for _, has := range []string{
-		`"key":"k","plan":"closed","until":"renewal","then":{"plan":"free"}`,
-		`"key":"k","plan":"closed","ttl":"14d"`,
-		`"key":"k","ttl":"14d",` + limits,
-		`"key":"k","until":"renewal",` + limits,
-		`"key":"k*","plan":"metered","ttl":"14d"`,
-	} {
-		put := newMeteredNode(t)
-		put(`{"key":"k*","plan":"free","starts_on":17}`)
-		store := func(body string) (o api.Override) {
-			res := put(body)
-			wantResponse(t, res, min(res.StatusCode, 201))
-			testutil.Must(t, json.Unmarshal([]byte(res.body), &o))
-			return o
-		}
-		old := store(`{` + has + `}`)
-		rejection := wantProblem(t, put(`{"key":"k",`+raiseBurst+`}`), api.Conflict, "nothing was changed")
-		said := advice.FindStringSubmatch(rejection.Detail)
-		if said == nil {
-			t.Fatalf("no advice in %q", rejection.Detail)
-		}
-		terms, want := raiseBurst, "give it"
-		if old.Key == "k" && old.Plan != "" { // with limits, its plan would read as the one that follows
-			terms, want = `"plan":"metered"`, "a larger plan with"
-		}
-		got := store(fmt.Sprintf(`{"key":"k",%s,%q:%q}`, terms, said[2], said[3]))
-		moved := time.Duration(got.ExpiresInMS-old.ExpiresInMS) * time.Millisecond
-		keepsRest := old.Key != "k" || reflect.DeepEqual(got.Then, old.Then)
-		if said[1] != want || moved.Abs() > time.Minute || got.Until != old.Until || !keepsRest {
-			t.Errorf("%q turns %+v into %+v", rejection.Detail, old, got)
-		}
-	}
-}
-
-func TestAMergeKeepsAnAnonymousCallersOtherLimits(t *testing.T) {
-	node := newTestNode(t)
-	node.do("PUT", "/v1/policies/web", `{"limits":[{"name":"burst","rate":10,"per":"1s"},{"name":"day","rate":99,"per":"24h"}],
-		"anonymous":{"limits":[{"name":"burst","rate":1,"per":"1s"},{"name":"day","rate":50,"per":"24h"}]}}`, jsonType)
-	merge := func(target string) response {
-		return node.do("PUT", "/v1/policies/web/overrides", `{`+target+`,`+raiseBurst+`}`, jsonType)
-	}
-	for key, parts := range map[string][]bool{
-		"session:1": {true}, "192.0.2.1": {true}, "192.0.2.2": {false}, "192.0.2.3": {true, false},
-	} {
-		for _, anonymous := range parts {
-			node.do("POST", "/v1/take", fmt.Sprintf(`{"policy":"web","key":%q,"anonymous":%t}`, key, anonymous), jsonType)
-		}
-	}
-	for key, day := range map[string]string{"session:1": "50", "192.0.2.1": "50", "192.0.2.2": "99", "acme": "99"} {
-		wantFields(t, merge(`"key":"`+key+`"`), 201, `{"limits":[{"burst":900},{"rate":`+day+`}]}`)
-	}
-	for _, key := range []string{
-		"192.0.2.3", "192.0.2.4", "2001:db8::/64", "2001:db8:*", "198.51.100.*", "ip:*", "{a}10.0.0.1", "*",
-	} {
-		wantProblem(t, merge(`"key":"`+key+`"`), api.Conflict, "list all limits")
-	}
-	wantProblem(t, merge(`"network":"10.0.0.0/8"`), api.Conflict, "list all limits")
-}
-
-func TestAMergeNeedsNoGuessIfBothPartsGiveTheSameLimits(t *testing.T) {
-	node := newTestNode(t)
-	node.do("PUT", "/v1/policies/web", `{"limits":[{"name":"minute","rate":1000,"per":"1m"}],
-		"anonymous":{"limits":[{"name":"minute","rate":60,"per":"1m"}]}}`, jsonType)
-	const merge = `{"network":"10.0.0.0/8","merge":true,"limits":[{"name":"minute","rate":300}]}`
-	wantFields(t, node.do("PUT", "/v1/policies/web/overrides", merge, jsonType), 201, `{"limits":[{"burst":300}]}`)
+func withoutKeep(policy string) string {
+	return regexp.MustCompile(`,"keep":\d+|,"overage":true`).ReplaceAllString(policy, "")
 }

@@ -25,7 +25,7 @@ func TestEditOverrides(t *testing.T) {
 	wantResponse(t, node.get("/v1/policies/api/revisions"), 200, `"overrides-edited"`, `"set":3`, `"reason":"import"`)
 	wantFields(t, node.post("/v1/take", `{"policy":"api","key":"10.0.0.2"}`), 200, `{"source":"override"}`)
 	wantFields(t, node.post("/v1/explain", `{"policy":"api","key":"10.0.0.1"}`), 200,
-		`{"passes":false,"override":{"key":"","network":"10.0.0.1/32","action":"deny"}}`)
+		`{"passes":false,"override":{"key":"","network":"10.0.0.1/32","limits":[{"rate":0}]}}`)
 
 	after := decodeInto[api.OverrideList](t, node.get(overridesPath+"?limit=2")).After
 	wantFields(t, node.get(overridesPath+"?after="+url.QueryEscape(after)), 200,
@@ -34,12 +34,11 @@ func TestEditOverrides(t *testing.T) {
 	const good = `{"key":"new","action":"deny"}`
 	wantProblem(t, patch(`{"put":[`+good+`]}`, `If-Match: "1"`), api.RevisionConflict, "")
 	for bad, want := range map[string]string{
-		`{"key":"x","action":"block"}`:                             "put[1].action",
-		`{"key":"x","network":"10.0.0.0/8","action":"deny"}`:       "not both",
-		`{"key":"x","action":"allow","limits":[{"rate":0}]}`:       "not both",
-		`{"key":"x","limits":[{"rate":0,"enforcement":"shadow"}]}`: "limits[0]",
-		`{"key":"x","limits":[{"rate":0},{"rate":1,"per":"?"}]}`:   "put[1].limits[1].per",
-		`{"network":"10.1.2.3/8","action":"deny"}`:                 "write 10.0.0.0/8",
+		`{"key":"x","action":"block"}`:                           "put[1].action",
+		`{"key":"x","network":"10.0.0.0/8","action":"deny"}`:     "not both",
+		`{"key":"x","action":"allow","limits":[{"rate":0}]}`:     "not both",
+		`{"key":"x","limits":[{"rate":0},{"rate":1,"per":"?"}]}`: "put[1].limits[1].per",
+		`{"network":"10.1.2.3/8","action":"deny"}`:               "write 10.0.0.0/8",
 	} {
 		wantProblem(t, patch(`{"put":[`+good+`,`+bad+`]}`), api.InvalidPolicy, want)
 	}
@@ -58,7 +57,7 @@ func TestEditOverrides(t *testing.T) {
 		"delete":[{"network":"10.0.0.1"}]}`), 200, `{"updated":1,"deleted":1}`)
 	wantProblem(t, node.do("DELETE", overridesPath+"?key=10.0.0.0/8", ""), api.NotFound, "?network=")
 	wantResponse(t, node.do("DELETE", overridesPath+"?network=10.0.0.0/8", ""), 204)
-	wantFields(t, node.get(overridesPath), 200, `{"total":1,"overrides":[{"key":"k","action":"deny"}]}`)
+	wantFields(t, node.get(overridesPath), 200, `{"total":1,"overrides":[{"key":"k","limits":[{"rate":0}]}]}`)
 }
 
 func TestAListOfOverridesCanBeFiltered(t *testing.T) {

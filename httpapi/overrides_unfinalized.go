@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
@@ -16,58 +15,94 @@ import (
 // maxAttempts allows for about a second of conflicts, or of lag in this node's copy of the catalog.
 const maxAttempts = 12
 
-// storeEdit applies an edit with the given function. Until the cluster is finalized, it first translates the edit into
-// format 10, which depends on the stored overrides, so it tries again if those have changed.
+// storeFunc applies an edit to the catalog.
+type storeFunc func(api.OverrideEdit, catalogfsm.Condition) (catalogfsm.Result, error)
+
+// storeEdit applies an edit. Until the cluster is finalized, it first translates the edit into format 10, which depends
+// on the stored overrides, so it tries again if those have changed.
 func (h *Handler) storeEdit(r *request, e editRequest, edit api.OverrideEdit,
-	store func(api.OverrideEdit, catalogfsm.Condition) (catalogfsm.Result, error)) (res catalogfsm.Result, err error) {
+	store storeFunc) (res catalogfsm.Result, err error) {
 	condition := overrideCondition(r, e)
 	hasLimits := func(o api.Override) bool { return o.Limits != nil }
 	namesLayer := func(id api.OverrideID) bool { return id != id.Target() }
 	needsTerms := slices.ContainsFunc(edit.Put, hasLimits) || slices.ContainsFunc(edit.Delete, namesLayer)
 	if !needsTerms || formats.Terms.In(h.Catalog.CatalogView().Format) {
-		return store(edit, condition)
+		return store(withoutMerge(edit), condition)
 	}
 	var wait backoff.Backoff
+	hasBegun := false
 	for attempt := 1; ; attempt++ {
 		lookup := policyLookup{h: h, r: r, name: e.policy}
-		if lookup.get() == nil {
-			return res, cmp.Or[error](lookup.err, api.NewProblem(api.UnknownPolicy, "there is no policy %q", e.policy))
-		}
-		if formats.Terms.In(lookup.view.Format) {
-			return store(edit, condition)
-		}
-		translated, hasMore, err := lookup.inFormat10(edit)
-		if err != nil {
-			return res, err
-		}
-		read, c := lookup.get().Revision, condition
-		mayRetry := c.IfRevision == nil || *c.IfRevision > read // otherwise, the caller's own condition has failed
-		switch {
-		case c.IfRevision == nil:
-			c = catalogfsm.Condition{IfRevision: &read, IgnoreOthers: true}
-		case c.OnlyTarget: // it would overlook a removal
-			c.OnlyTarget, c.IgnoreOthers = false, true
-		}
-		if *c.IfRevision > read {
-			err = api.NewProblem(api.RevisionConflict, "the policy %s is at revision %d, not %d", e.policy, read, *c.IfRevision)
-		} else {
-			res, err = store(translated, c)
-		}
+		var hasMore bool
+		res, hasMore, err = lookup.storeStep(edit, condition, store)
 		switch {
 		case err == nil && !hasMore:
 			return res, nil
 		case err == nil:
+			hasBegun = true
 			condition = catalogfsm.Condition{}
-		case !mayRetry || api.AsProblem(err).Code != api.RevisionConflict || attempt >= maxAttempts:
-			return res, err
-		case backoff.Sleep(r.Context(), wait.Next(0)) != nil:
-			return res, err
+			continue
 		}
+		// If the caller's own condition fails, another attempt only helps if this node hadn't seen that revision.
+		mayHold := condition.IfRevision == nil || lookup.view != nil && *condition.IfRevision > lookup.view.Revision
+		mayRetry := mayHold && api.AsProblem(err).Code == api.RevisionConflict && attempt < maxAttempts
+		if mayRetry && backoff.Sleep(r.Context(), wait.Next(0)) == nil {
+			continue
+		}
+		if hasBegun {
+			return res, api.NewProblem(api.OutcomeUnknown, "some layers of %.140q were removed, but others may "+
+				"remain; repeat the removal. The cause: %s", edit.Delete[0], api.AsProblem(err).Detail)
+		}
+		return res, err
 	}
 }
 
+// withoutMerge returns an edit as the log has it.
+func withoutMerge(edit api.OverrideEdit) api.OverrideEdit {
+	edit.Put = slices.Clone(edit.Put)
+	for i := range edit.Put {
+		edit.Put[i].Merge = false
+	}
+	return edit
+}
+
+// storeStep translates an edit, and applies it on the condition that the policy and its targets are still as this node
+// has read them. hasMore is as for [policyLookup.inFormat10].
+func (l *policyLookup) storeStep(edit api.OverrideEdit, c catalogfsm.Condition,
+	store storeFunc) (res catalogfsm.Result, hasMore bool, err error) {
+	p := l.get()
+	if l.err != nil {
+		return res, false, l.err
+	}
+	if p == nil && c.IfRevision == nil {
+		return res, false, api.NewProblem(api.UnknownPolicy, "there is no policy %q", l.name)
+	}
+	if p == nil {
+		return res, false, api.NewProblem(api.RevisionConflict,
+			"there is no policy %q, but the request expects revision %d", l.name, *c.IfRevision)
+	}
+	if formats.Terms.In(l.view.Format) {
+		res, err = store(withoutMerge(edit), c)
+		return res, false, err
+	}
+	switch read := p.Revision; {
+	case c.IfRevision == nil:
+		c = catalogfsm.Condition{IfRevision: &read, IgnoreOthers: true}
+	case *c.IfRevision > read:
+		return res, false, api.NewProblem(api.RevisionConflict,
+			"the policy %s is at revision %d, not %d", l.name, read, *c.IfRevision)
+	case c.OnlyTarget: // it would overlook a removal
+		c.OnlyTarget, c.IgnoreOthers = false, true
+	}
+	if edit, hasMore, err = l.inFormat10(edit); err != nil {
+		return res, false, err
+	}
+	res, err = store(withoutMerge(edit), c)
+	return res, hasMore, err
+}
+
 // inFormat10 translates an edit. hasMore says that it is a single removal, which needs another step for its next layer.
-func (l *policyLookup) inFormat10(edit api.OverrideEdit) (out api.OverrideEdit, hasMore bool, _ error) {
+func (l *policyLookup) inFormat10(edit api.OverrideEdit) (out api.OverrideEdit, hasMore bool, err error) {
 	p, now := l.view.Policy(l.name), l.h.Catalog.CatalogTime()
 	out = api.OverrideEdit{Put: slices.Clone(edit.Put), Reason: edit.Reason}
 	for i := range out.Put {
@@ -76,24 +111,26 @@ func (l *policyLookup) inFormat10(edit api.OverrideEdit) (out api.OverrideEdit, 
 		}
 	}
 	for _, id := range edit.Delete {
-		count, target := 1, id.Target()
-		if id != target {
-			var err error
-			count = 0
-			if stacks := p.Stacks(target, now); len(stacks) > 0 && stacks[0].ID() == target {
-				count, err = overrides.TopsToRemove(stacks[0], id)
-			}
-			if err != nil {
-				return out, false, err
-			}
+		target := id.Target()
+		if id == target {
+			out.Delete = append(out.Delete, id)
+			continue
 		}
-		if count > 1 && len(edit.Put)+len(edit.Delete) > 1 {
+		stacks := p.Stacks(target, now)
+		if len(stacks) == 0 || stacks[0].ID() != target {
+			continue
+		}
+		count, err := overrides.TopsToRemove(stacks[0], id)
+		if err != nil {
+			return out, false, err
+		}
+		hasMore = count > 1
+		if hasMore && len(edit.Put)+len(edit.Delete) > 1 {
 			return out, false, overrides.NeedsFinalizing("a batch can remove only the top layer of %.140q", target)
 		}
 		if count > 0 {
 			out.Delete = append(out.Delete, target)
 		}
-		hasMore = count > 1
 	}
 	return out, hasMore, nil
 }
@@ -103,35 +140,37 @@ func (l *policyLookup) makeList(p *catalogfsm.Policy, o *api.Override, now uint6
 	if o.Limits == nil {
 		return nil
 	}
-	id, stacks := o.ID(), p.Stacks(o.ID(), now)
-	termsIn := func(part *api.Policy) []api.Limit {
-		if o.FromFile { // a file's entry means the same in any cluster
-			return part.Limits
+	id := o.ID()
+	stacks := p.Stacks(id, now)
+	current := limitsOfID(p, policydoc.PartsFor(&p.Doc, id)[0], id, now)
+	if overrides.IsWholeList(&p.Doc, o, stacks, current) {
+		return overrides.SetList(o, overrides.WholeList(&p.Doc, o, current))
+	}
+	stacks = overrides.WithoutFileEntry(stacks, o)
+	if err := overrides.CheckMergeKeeps(&p.Doc, o, stacks); err != nil {
+		return err
+	}
+	mergedIn := func(part *api.Policy) []api.Limit {
+		if o.FromFile { // it inherits nothing from the entry that it replaces
+			return overrides.MergedList(&p.Doc, o, overrides.Shape(&p.Doc, part, stacks))
 		}
-		var x api.Explanation
-		p.ExplainLayers(cmp.Or(id.Key, id.Network), part != &p.Doc, now, &x)
-		return x.Terms
+		return overrides.MergedList(&p.Doc, o, limitsOfID(p, part, id, now))
 	}
-	if list, ok := overrides.CompleteList(&p.Doc, o, termsIn(policydoc.PartsFor(&p.Doc, id)[0])); ok {
-		return overrides.SetList(o, list)
-	}
-	list := overrides.MergedList(&p.Doc, o, termsIn(&p.Doc))
-	if len(stacks) > 0 {
-		return cmp.Or(overrides.CheckMergeKeeps(stacks[0], o), overrides.SetList(o, list))
-	}
-	anonymous := policy.AnonymousPart(&p.Doc)
-	if anonymous == nil {
+	list, anonymous := mergedIn(&p.Doc), policy.AnonymousPart(&p.Doc)
+	hasTerms := func(stack *api.Override) bool { return slices.ContainsFunc(overrides.Of(stack), isNoAction) }
+	if anonymous == nil || slices.ContainsFunc(stacks, hasTerms) || slices.Equal(list, mergedIn(anonymous)) {
 		return overrides.SetList(o, list)
 	}
 	// The list replaces the limits of both parts, so a wrong guess would change all numbers.
-	anonymousList := overrides.MergedList(&p.Doc, o, termsIn(anonymous))
 	usesOwn, usesAnonymous := l.hasSpent(&p.Doc, id.Key+id.Network), l.hasSpent(anonymous, id.Key+id.Network)
 	switch {
-	case slices.Equal(list, anonymousList):
 	case usesAnonymous && !usesOwn:
-		list = anonymousList
+		list = mergedIn(anonymous)
 	case usesAnonymous || !usesOwn && policydoc.MayBeAnonymous(&p.Doc, id):
-		return overrides.NeedsFinalizing("%.140q may use the anonymous limits or the others", id)
+		return overrides.NeedsFinalizing("%.140q may use the anonymous limits or the others, "+
+			"and the write doesn't list all limits", id)
 	}
 	return overrides.SetList(o, list)
 }
+
+func isNoAction(layer *api.Override) bool { return layer.Action == "" }

@@ -50,18 +50,24 @@ func asASCII(text string, maxBytes int) string {
 	return escaped.String()
 }
 
-// warnAboutOverrides warns about writes that have been applied. before is nil if this node didn't know the policy yet, and
-// revision is the policy's after them. They are judged by this node's copies of the catalog, because asking the leader
-// could delay the response, or fail it.
-func (h *Handler) warnAboutOverrides(w http.ResponseWriter, before *catalogfsm.Policy, revision uint64, put []api.Override) {
+// warnAboutOverrides warns about writes that have been applied, and have ended the layers in replaced. before is nil if
+// this node didn't know the policy yet, and revision is the policy's after them. They are judged by this node's copies
+// of the catalog, because asking the leader could delay the response, or fail it.
+func (h *Handler) warnAboutOverrides(w http.ResponseWriter, before *catalogfsm.Policy, revision uint64,
+	put, replaced []api.Override) {
 	if before == nil {
 		return
 	}
 	after, now := h.Catalog.CatalogView().Policy(before.Doc.Name), h.Catalog.CatalogTime()
 	hasAfter := after != nil && after.Doc.Revision >= revision
+	lost := map[api.OverrideID][]api.Override{}
+	for _, layer := range replaced {
+		lost[layer.ID()] = append(lost[layer.ID()], layer)
+	}
 	var changes []warnings.Change
-	for i := range put {
-		c := warnings.Change{ID: put[i].ID(), New: &put[i], Stored: &put[i]}
+	for _, o := range put {
+		o.Replaced = lost[o.ID()]
+		c := warnings.Change{ID: o.ID(), New: &o, Stored: &o}
 		if hasAfter {
 			c.Compare(explainID(before, c.ID, now), explainID(after, c.ID, now))
 		}

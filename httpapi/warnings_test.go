@@ -42,9 +42,8 @@ func TestAnEditGetsItsWarnings(t *testing.T) {
 		"credits":     {`{"limits":[` + month + `,"credits":true}]}`, []string{`PUT  {"limits":[` + month + `}]}`}, "turns credits off"},
 		"a pool":      {plain, []string{"PUT  " + pooled + "}"}, "will start full again"},
 		"a ban above": {billed, []string{`PUT /overrides {"key":"a*","action":"ban"}`, `PUT /overrides {"key":"aü","plan":"pro"}`}, `a\u00fc stays banned`},
-		"a trial":     {billed, []string{`PUT /overrides {"key":"k","plan":"pro","ttl":"1h"}`, `PUT /overrides {"key":"k","action":"deny"}`}, "this replaces what k had"},
-		"a long key":  {billed, []string{`PUT /overrides {"key":"` + strings.Repeat("ü", 120) + `","limits":[` + month + `}]}`}, "..."},
-		"a removal":   {plain, []string{`PUT /overrides {"key":"k","limits":[` + month + `,"keep":1}]}`, "DELETE /overrides?key=k "}, "drops a billed limit"},
+		"a long key": {billed, []string{`PUT /overrides {"key":"*","action":"ban"}`,
+			`PUT /overrides {"key":"` + strings.Repeat("ü", 120) + `","plan":"pro"}`}, "..."},
 	} {
 		t.Run(name, func(t *testing.T) {
 			node := newTestNode(t)
@@ -72,7 +71,7 @@ func TestWritesOfOverridesWarnAlikeAloneAndInABatch(t *testing.T) {
 		return fmt.Sprintf(`"limits":[{"name":"a","rate":%d,"per":"1s"},{"name":"m","algorithm":"fixed_window","rate":9,"per":"month","keep":1}]`, rate)
 	}
 	for _, c := range []struct {
-		want   string // of the last write
+		want   string // of the last write, until the cluster is finalized
 		writes []string
 	}{
 		{"", []string{free, `"plan":"pro"`}},
@@ -84,38 +83,29 @@ func TestWritesOfOverridesWarnAlikeAloneAndInABatch(t *testing.T) {
 		{"", []string{own(6), own(7)}},
 		{"", []string{free, merge + `"a","rate":7}]`, merge + `"m","rate":70}]`}},
 		{"", []string{`"action":"ban","ttl":"1h"`, `"action":"ban"`}},
-		{"k loses its plan free", []string{free, `"action":"deny"`}},
+		{"this replaces what k had: plan free", []string{free, `"action":"deny"`}},
 		{"", []string{free, trial, `"plan":"free"`}},
-		{"this replaces what k had: plan pro", []string{trial, own(6)}},
-		{"this replaces what k had: plan pro", []string{trial, `"plan":"free","ttl":"1h"`}},
-		{"this replaces what k had: deny", []string{`"action":"deny"`, free}},
+		{"this replaces what k had: trial of plan pro", []string{trial, own(6)}},
+		{"this replaces what k had: contract of", []string{own(6), trial}},
+		{"", []string{trial, `"plan":"free","ttl":"1h"`}},
+		{"", []string{`"action":"deny"`, free}},
 		{"keeps its longer ban", []string{`"action":"ban"`, `"action":"ban","until":"renewal"`}},
 	} {
 		for method, form := range map[string]string{"PUT": `{"key":"k",%s}`, "PATCH": `{"put":[{"key":"k",%s}]}`} {
-			if method == "PATCH" && strings.Contains(c.writes[1], "merge") {
-				continue
-			}
-			node, got := newTestNode(t), ""
-			warningsIn(t, node.put("/v1/policies/p", policy, jsonType))
-			for _, write := range c.writes {
-				got = warningsIn(t, node.do(method, "/v1/policies/p/overrides", fmt.Sprintf(form, write), jsonType))
-			}
-			if !strings.Contains(got, c.want) || c.want == "" && got != "" {
-				t.Errorf("%s of %q: got the warnings %q, want %q", method, c.writes, got, c.want)
-			}
+			inEachFormat(t, func(t *testing.T, node *testNode) {
+				want, got := c.want, ""
+				if node.format != unfinalized && strings.Contains(want, "replaces") {
+					want = ""
+				}
+				warningsIn(t, node.put("/v1/policies/p", policy, jsonType))
+				for _, write := range c.writes {
+					got = warningsIn(t, node.edit(method+" /overrides "+fmt.Sprintf(form, write), ""))
+				}
+				if !strings.Contains(got, want) || want == "" && got != "" {
+					t.Errorf("%s of %q: got the warnings %q, want %q", method, c.writes, got, want)
+				}
+			})
 		}
-	}
-}
-
-func TestAMergeThatMovesAnEndReplacesNothing(t *testing.T) {
-	node := newTestNode(t)
-	const policy = `{"limits":[{"name":"a","rate":5,"per":"1s"},{"name":"b","rate":9,"per":"1h"}]}`
-	const merge = `{"key":"k","merge":true,"ttl":%q,"limits":[{"name":%q,"rate":70}]}`
-	warningsIn(t, node.put("/v1/policies/p", policy, jsonType))
-	warningsIn(t, node.put("/v1/policies/p/overrides", fmt.Sprintf(merge, "24h", "a"), jsonType))
-	got := warningsIn(t, node.put("/v1/policies/p/overrides", fmt.Sprintf(merge, "1h", "b"), jsonType))
-	if !strings.Contains(got, "also moves the end") || strings.Contains(got, "replaces") {
-		t.Errorf("got the warnings %q, want only the one about the end", got)
 	}
 }
 

@@ -12,8 +12,9 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/util/safetext"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // A Hazard is a reason to refuse an edit.
@@ -35,9 +36,12 @@ type Stored struct {
 	Overrides  iter.Seq[api.Override] // including the bans
 	Exemptions iter.Seq[api.Override] // the overrides that allow all takes
 
-	// Covering returns the stacks that match all keys of an id, the narrowest first. For a ban, it returns the ban with
-	// that id.
+	// Covering returns the stacks that match all keys of an id, the narrowest first. For a ban, it returns the ban
+	// with that id.
 	Covering func(api.OverrideID) []*api.Override
+	// Limits returns the limits of an id's keys in the policy or its anonymous part. If it is nil, they are inferred
+	// from Covering, which doesn't show what a list from before format 11 omits.
+	Limits func(part *api.Policy, id api.OverrideID) []api.Limit
 	// IsUsed reports whether a key is known to have spent tokens.
 	IsUsed func(key string) bool
 }
@@ -46,7 +50,7 @@ type Stored struct {
 func Empty() Stored {
 	none := slices.Values([]api.Override(nil))
 	return Stored{
-		Format: header.Newest, Overrides: none, Exemptions: none,
+		Format: uint8(formats.Terms), Overrides: none, Exemptions: none,
 		Covering: func(api.OverrideID) []*api.Override { return nil },
 		IsUsed:   func(string) bool { return false },
 	}
@@ -58,6 +62,13 @@ func (s Stored) own(id api.OverrideID) *api.Override {
 		return stacks[0]
 	}
 	return nil
+}
+
+func (s Stored) limitsOf(part *api.Policy, id api.OverrideID) []api.Limit {
+	if s.Limits == nil {
+		return overrides.Shape(s.Policy, part, s.Covering(id))
+	}
+	return s.Limits(part, id)
 }
 
 // maxListed bounds the hazards in one message, since a block list can have thousands.

@@ -11,6 +11,9 @@ import (
 // Counts of a shorter period than this are soon gone anyway, so an edit may refill them.
 const longPeriod = api.Duration(time.Hour)
 
+// Until the cluster is finalized, an override must not turn a limit with at least this period into a short one.
+const quotaPeriod = api.Duration(24 * time.Hour)
+
 func lasts(l api.Limit, period api.Duration) bool { return l.Per == api.Month || l.Per >= period }
 
 // matters reports whether a limit's counts are worth protecting: it is billed, or enforced over at least a period.

@@ -35,14 +35,17 @@ func OfOverrides(stored Stored, put []api.Override, removed []api.OverrideID) (l
 	// A single write and a policy file mean to replace the exemption that they name, but a block list doesn't.
 	var ended []api.OverrideID
 	for _, id := range removed {
-		ended = append(ended, id.Target())
+		if !id.IsNamed() || overrides.IsRemovedBy(&api.Override{Action: api.ActionAllow, FromFile: true}, id) {
+			ended = append(ended, id.Target())
+		}
 	}
 	for _, o := range added {
 		if len(put) == 1 || o.FromFile {
 			ended = append(ended, o.ID())
 		}
 	}
-	return slices.Concat(list, ofTwins(stored, put, removed), newExemptions(stored, check, added), lostExemptions(stored, added, ended))
+	return slices.Concat(list, ofTwins(stored, put, removed), newExemptions(stored, check, added),
+		lostExemptions(stored, added, ended))
 }
 
 // newExemptions finds the first exemption of addresses in a policy whose keys visitors choose.

@@ -20,15 +20,37 @@ func ofChanges(stored Stored, o *api.Override) (list []Hazard) {
 	stacks, parts := stored.Covering(id), policydoc.PartsFor(p, id)
 	var current []api.Limit
 	for _, part := range parts {
-		current = append(current, overrides.Shape(p, part, stacks)...)
-	}
-	for _, change := range o.Limits {
-		i := slices.IndexFunc(current, hasName(change.Name))
-		if i < 0 {
-			list = append(list, ofAddition(parts[0], o, change)...)
-		} else if !isStoredChange(stored.own(id), change) {
-			list = append(list, ofChange(stored, id, current[i], change)...)
+		if o.FromFile {
+			current = append(current, overrides.Shape(p, part, beneathFile(stacks, id))...)
+		} else {
+			current = append(current, stored.limitsOf(part, id)...)
 		}
+	}
+	isList := !formats.Terms.In(stored.Format) && overrides.IsWholeList(p, o, stacks, stored.limitsOf(parts[0], id))
+	own := overrides.Of(stored.own(id))
+	isUnchanged := true
+	for _, change := range o.Limits {
+		hasChange := func(layer *api.Override) bool {
+			return policy.KindOf(layer) == policy.KindOf(o) && slices.Contains(layer.Limits, change)
+		}
+		hasLimit := func(layer *api.Override) bool { return slices.ContainsFunc(layer.Limits, hasName(change.Name)) }
+		if slices.ContainsFunc(own, hasChange) {
+			continue
+		}
+		isUnchanged = false
+		switch i := slices.IndexFunc(current, hasName(change.Name)); {
+		case i >= 0:
+			list = append(list, ofChange(stored, id, current[i], change)...)
+		case isList:
+		case policy.LimitNamed(p, change.Name) != nil:
+			list = append(list, ofReplacedLimit(p, o, change)...)
+		case policy.IsComplete(change) && slices.ContainsFunc(own, hasLimit): // a file has added it before
+		default:
+			list = append(list, ofAddition(parts[0], o, change)...)
+		}
+	}
+	if isUnchanged {
+		return nil
 	}
 	return append(list, hiddenBoost(stored, o, overrides.Decider(stacks))...)
 }
@@ -37,8 +59,34 @@ func hasName(name string) func(api.Limit) bool {
 	return func(l api.Limit) bool { return l.Name == name }
 }
 
-func isStoredChange(stack *api.Override, change api.Limit) bool {
-	return slices.ContainsFunc(overrides.Of(stack), func(o *api.Override) bool { return slices.Contains(o.Limits, change) })
+// beneathFile returns stacks without the layers that a file's contract for an id replaces.
+func beneathFile(stacks []*api.Override, id api.OverrideID) []*api.Override {
+	if len(stacks) == 0 || stacks[0].ID() != id {
+		return stacks
+	}
+	var rest *api.Override
+	for _, layer := range slices.Backward(overrides.Of(stacks[0])) {
+		if !layer.FromFile && policy.KindOf(layer) != api.KindContract {
+			kept := *layer
+			kept.Then = rest
+			rest = &kept
+		}
+	}
+	return append([]*api.Override{rest}, stacks[1:]...)
+}
+
+// ofReplacedLimit returns the hazards of a change to a limit of p that a plan or an older list has taken from its keys.
+func ofReplacedLimit(p *api.Policy, o *api.Override, change api.Limit) []Hazard {
+	isAnonymous := !slices.ContainsFunc(p.Limits, hasName(change.Name))
+	switch {
+	case policydoc.IsUnnamedPair(p, o.Limits), isAnonymous && len(o.Limits) > 1: // the write covers both parts
+		return nil
+	case isAnonymous:
+		return invalid("the change would have no effect, because the override of %s replaces the anonymous limit %q; "+
+			"change one of the policy's own limits", o.ID(), change.Name)
+	}
+	return invalid("the change would have no effect, because %s has custom limits from before format 11 that omit "+
+		"the limit %q; remove that contract or boost first", o.ID(), change.Name)
 }
 
 // ofAddition returns the hazards of a change to a limit that the keys of o don't have.
@@ -52,10 +100,11 @@ func ofAddition(part *api.Policy, o *api.Override, change api.Limit) []Hazard {
 	}
 	switch {
 	case !policy.IsComplete(change):
-		return invalid("%s has no limit %q; use %s, or add a limit with rate and per", o.ID(), change.Name, describe.Or(names))
+		return invalid("%s has no limit %q; use %s, or add a limit with rate and per",
+			o.ID(), change.Name, describe.Or(names))
 	case others != nil:
-		return []Hazard{hazard("%s would get the new limit %q in addition to %s; to change a limit, use its name, and to "+
-			"add one, list the others too", o.ID(), change.Name, describe.And(others))}
+		return []Hazard{hazard("%s would get the new limit %q in addition to %s; to change a limit, use its name, "+
+			"and to add one, list the others too", o.ID(), change.Name, describe.And(others))}
 	}
 	return nil
 }
@@ -63,19 +112,23 @@ func ofAddition(part *api.Policy, o *api.Override, change api.Limit) []Hazard {
 // ofChange returns the hazards of a change to a limit that the keys of an id have.
 func ofChange(stored Stored, id api.OverrideID, old, change api.Limit) []Hazard {
 	next, isValid := policy.Changed(old, change)
-	isIgnored := func(written, result int64) bool { return written != 0 && result == 0 }
-	losesNumber := isIgnored(change.Rate, next.Rate) || isIgnored(change.Burst, next.Burst) || isIgnored(change.Max, next.Max)
-	omitsOverage := change.Per != 0 && !change.Overage && !change.States("overage")
+	ignores := func(written, result int64) bool { return written != 0 && result == 0 }
+	losesNumber := ignores(change.Rate, next.Rate) || ignores(change.Burst, next.Burst) || ignores(change.Max, next.Max)
+	hasTerms := formats.Terms.In(stored.Format)
+	losesQuota := matters(old, quotaPeriod) && !lasts(next, longPeriod)
 	switch {
 	case !isValid || losesNumber:
-		return invalid("the change doesn't fit this limit of %s: %s; use that algorithm's fields, or write the whole limit",
-			id, describe.Limits([]api.Limit{old}))
+		return invalid("the change doesn't fit this limit of %s: %s; use that algorithm's fields, "+
+			"or write the whole limit", id, describe.Limits([]api.Limit{old}))
 	case isBilled(old) && (next.Algorithm != old.Algorithm || next.Per != old.Per):
-		return []Hazard{hazard("%s would lose its billed quota (%s), because the change has another period or algorithm; "+
-			"omit both, or add a limit with another name", id, describe.Limits([]api.Limit{old}))}
-	case old.Overage && omitsOverage && formats.Terms.In(stored.Format):
-		return []Hazard{hazard("limit %q of %s has overage, which it would keep, so the new rate wouldn't stop the key; "+
-			"add overage: true or overage: false", old.Name, id)}
+		return []Hazard{hazard("%s would lose its billed quota (%s), because the change has another period or "+
+			"algorithm; omit both, or add a limit with another name", id, describe.Limits([]api.Limit{old}))}
+	case losesQuota && !isBilled(old) && !hasTerms:
+		return []Hazard{hazard("%s would lose its quota (%s), because the change has a short period; "+
+			"omit per, or add a limit with another name", id, describe.Limits([]api.Limit{old}))}
+	case old.Overage && overrides.OmitsOverage(change) && hasTerms:
+		return []Hazard{hazard("limit %q of %s has overage, which it would keep, so the new rate wouldn't stop the "+
+			"key; add overage: true or overage: false", old.Name, id)}
 	}
 	return nil
 }
@@ -117,15 +170,27 @@ func ofTwins(stored Stored, put []api.Override, removed []api.OverrideID) (list 
 		}
 		written[id] = &put[i]
 		other := termsOf(stored.own(twin))
-		if other == nil || slices.ContainsFunc(removed, func(r api.OverrideID) bool { return r.Target() == twin }) {
+		removesOther := func(r api.OverrideID) bool {
+			isAll := !r.IsNamed() && stored.own(twin).Then == nil
+			return r.Target() == twin && (isAll || removesTerms(stored.own(twin), r))
+		}
+		if other == nil || slices.ContainsFunc(removed, removesOther) {
 			other = written[twin]
 		}
 		if other != nil {
-			list = append(list, hazard("%s already has %s, so the key and the pattern of this customer would have different "+
-				"terms; write to %[1]s instead, or remove that first", twin, describe.Effect(other)))
+			list = append(list, hazard("%s already has %s, so the key and the pattern of this customer would have "+
+				"different terms; write to %[1]s instead, or remove that first", twin, describe.Effect(other)))
 		}
 	}
 	return list
+}
+
+// removesTerms reports whether a named removal leaves a stack without a plan and without a contract.
+func removesTerms(stack *api.Override, removal api.OverrideID) bool {
+	return !slices.ContainsFunc(overrides.Of(stack), func(layer *api.Override) bool {
+		kind := policy.KindOf(layer)
+		return (kind == api.KindPlan || kind == api.KindContract) && !overrides.IsRemovedBy(layer, removal)
+	})
 }
 
 // ofContracts finds the contracts that a policy edit would leave with a missing or an incomparable limit.
@@ -155,8 +220,9 @@ func ofContracts(stored Stored, next *api.Policy) (list []Hazard) {
 	}
 	for i, name := range altered {
 		if holders[i].count > 0 {
-			list = append(list, hazard("the edit removes limit %q of policy %s, or changes its name, period or algorithm, but "+
-				"a contract names it, in %s; force the edit, and then replace those contracts", name, next.Name, &holders[i]))
+			list = append(list, hazard("the edit removes limit %q of policy %s, or changes its name, period or "+
+				"algorithm, but a contract names it, in %s; force the edit, and then replace those contracts",
+				name, next.Name, &holders[i]))
 		}
 	}
 	return list
@@ -170,7 +236,7 @@ func anonymousOrOwn(p *api.Policy) *api.Policy {
 	return p
 }
 
-// plansWithoutOverage finds the plans that would stop at their quota while keys without a plan are served beyond theirs.
+// plansWithoutOverage finds the plans that would stop at their quota while other keys are served beyond theirs.
 func plansWithoutOverage(old, next *api.Policy) (list []Hazard) {
 	for i, l := range next.Limits {
 		hadOverage := slices.ContainsFunc(old.Limits, func(o api.Limit) bool { return o.Name == l.Name && o.Overage })
@@ -179,9 +245,9 @@ func plansWithoutOverage(old, next *api.Policy) (list []Hazard) {
 		}
 		hasOverage := func(plan string) bool { return policy.PlanLimits(next, plan)[i].Overage }
 		if plans := slices.DeleteFunc(policy.PlanNames(next), hasOverage); len(plans) > 0 {
-			list = append(list, hazard("plans don't inherit overage, so in policy %s, keys without a plan would be served "+
-				"beyond limit %q, while keys on %s would stop at their quota; put overage: true into the plans that should "+
-				"have it", next.Name, l.Name, describe.And(plans)))
+			list = append(list, hazard("plans don't inherit overage, so in policy %s, keys without a plan would be "+
+				"served beyond limit %q, while keys on %s would stop at their quota; put overage: true into the "+
+				"plans that should have it", next.Name, l.Name, describe.And(plans)))
 		}
 	}
 	return list

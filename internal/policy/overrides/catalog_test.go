@@ -12,7 +12,6 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/policy"
-	"github.com/rlstore/rlstore/internal/policy/describe"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/policy/policydoc"
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -33,7 +32,7 @@ var (
 	terms   = []string{
 		"action: allow", "action: deny", "action: ban",
 		"plan: free", "plan: pro", "plan: pro, starts_on: 17", "plan: pro, then: {plan: free}",
-		"limits: [{name: second, rate: 7, per: 1s}]",
+		"limits: [{name: second, rate: 7, per: 1s}]", "limits: [{name: extra, rate: 7, per: 1m}]",
 		"limits: [{name: second, rate: 7, per: 1s}, {name: month, algorithm: fixed_window, rate: 9, per: month}]",
 		"limits: [{name: second, rate: 7, per: 1s}, {algorithm: fixed_window, name: month, rate: 9, per: month, starts_on: 3}]",
 	}
@@ -93,70 +92,23 @@ func (c *catalog) checkWrite() {
 		return
 	}
 	c.steps = append(c.steps, doc)
-	stack, revision := overrides.Current(c.explain(o.Key+o.Network), o.ID()), c.policy().Doc.Revision
-	if stack != nil && stack.ID() != o.ID() {
-		stack = nil
-	}
+	revision := c.policy().Doc.Revision
 	stored := c.put(o)
 	if overrides.IsBan(&o) {
-		c.agree("a longer ban stays", overrides.KeptLongerBan(&o, stored), o.TTL != 0 && stored.Revision <= revision)
-		return
+		keptLonger := o.TTL != 0 && stored.Revision <= revision
+		c.agree("a longer ban stays", overrides.KeptLongerBan(&o, stored), keptLonger)
 	}
-	var got, want []string
-	for _, old := range overrides.Ended(stack, &o) {
-		got = append(got, describe.Layer(old))
-	}
-	for _, old := range stored.Replaced {
-		// The catalog also lists a layer that goes on with another billing day.
-		goesOn := slices.ContainsFunc(overrides.Of(stored), func(next *api.Override) bool {
-			lasts := next.ExpiresInMS == 0 || old.ExpiresInMS != 0 && next.ExpiresInMS >= old.ExpiresInMS
-			return lasts && overrides.HaveSameEffect(&old, next)
-		})
-		if !goesOn {
-			want = append(want, describe.Layer(&old))
-		}
-	}
-	c.agree("the ended layers", got, want)
-}
-
-// checkMerge reports whether the merge was accepted.
-func (c *catalog) checkMerge() bool {
-	key := c.pick(keys)
-	doc := fmt.Sprintf("{key: %q, merge: true, limits: [{name: second, rate: 77}]%s}", key, c.pick(ends))
-	o, _ := policydoc.ParseOverride([]byte(doc))
-	x, part := c.explain(key), "shop"
-	if key == "10.1.2.3" {
-		part = api.Anonymous(part)
-	}
-	p := &c.policy().Doc
-	if x.Override == nil {
-		p, _ = overrides.PartOf(p, &o, func(in *api.Policy, _ string) bool { return in.Name == part })
-	}
-	limits, err := overrides.Merge(p, x.Override, x.BillingDay, &o)
-	if err != nil {
-		c.agree("a merge may be refused", overrides.MayRefuseMerge(x.Override, key), true)
-		return false
-	}
-	c.steps = append(c.steps, doc)
-	want := c.limits(part, key)
-	want[0].Rate, want[0].Burst = 77, 77
-	for _, lost := range c.put(api.Override{Key: key, Limits: limits, TTL: o.TTL}).Replaced {
-		isEarlierMerge := lost.Limits != nil && overrides.IsTemporary(&lost) == o.IsTemporary()
-		c.agree("a merge may end "+describe.Layer(&lost), isEarlierMerge || overrides.IsPermanentPlan(&lost) && o.TTL == 0, true)
-	}
-	c.agree("the limits after a merge", want, c.limits(part, key))
-	return true
 }
 
 func (c *catalog) checkKey(key string) {
 	x, p := c.explain(key), &c.policy().Doc
 	for _, part := range []*api.Policy{p, policy.AnonymousPart(p)} {
 		var got, want []string
-		for _, l := range overrides.Limits(p, part, x) {
-			got = append(got, fmt.Sprint(l.Name, l.Rate, max(1, l.StartsOn), l.Overage))
+		for _, l := range overrides.Shape(p, part, overrides.Stacks(x)) {
+			got = append(got, fmt.Sprint(l.Name, l.Overage))
 		}
 		for _, l := range c.limits(part.Name, key) {
-			want = append(want, fmt.Sprint(l.Name, l.Rate, max(1, l.StartsOn), l.Overage))
+			want = append(want, fmt.Sprint(l.Name, l.Overage))
 		}
 		c.agree("the limits of "+key+" in "+part.Name, got, want)
 	}
@@ -170,7 +122,7 @@ func (c *catalog) checkKey(key string) {
 }
 
 func TestPredictionsAgreeWithTheCatalog(t *testing.T) {
-	random, merges := rand.New(rand.NewPCG(testutil.Seed(t), 0)), 0
+	random := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	for range 300 {
 		c := &catalog{T: t, rand: random, machine: catalogfsm.New(), now: 1}
 		p, errs := policydoc.Parse(fmt.Appendf(nil, shop, 1+4*random.IntN(2)), "shop")
@@ -184,10 +136,6 @@ func TestPredictionsAgreeWithTheCatalog(t *testing.T) {
 			case 0:
 				c.now, c.steps = c.now+uint64(2*time.Hour), append(c.steps, "two hours")
 				c.apply(catalogfsm.Command{Expire: &catalogfsm.Expire{}})
-			case 1:
-				if c.checkMerge() {
-					merges++
-				}
 			default:
 				c.checkWrite()
 			}
@@ -195,8 +143,5 @@ func TestPredictionsAgreeWithTheCatalog(t *testing.T) {
 				c.checkKey(key)
 			}
 		}
-	}
-	if merges < 100 {
-		t.Errorf("only %d merges were accepted", merges)
 	}
 }

@@ -54,11 +54,12 @@ func ResolveUntil(p *api.Policy, o *api.Override, now time.Time, clockAdvice str
 	return nil
 }
 
-// backToRenewal returns the future renewal that the end of a plan follows closely, or else that end. A billing service's
-// period ends at the time of the sign-up, and a plan that outlasted the renewal by those hours would get another allowance.
+// backToRenewal returns the future renewal that the end of a plan follows closely, or else that end. A billing
+// service's period ends at the time of the sign-up, and a plan that outlasted the renewal by those hours would get
+// another allowance.
 func backToRenewal(plan *api.Override, now, end time.Time, c Calendar) time.Time {
 	const maxLag = 24 * time.Hour
-	if end.Sub(now) > maxUntil+maxLag { // it will be rejected, and may not fit into an int64
+	if !end.After(now) || end.Sub(now) > maxUntil+maxLag { // it will be rejected, and may not fit into an int64
 		return end
 	}
 	next, ok := c.Renewal(*plan, end.UnixNano())

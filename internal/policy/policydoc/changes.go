@@ -37,50 +37,75 @@ func PartsFor(p *api.Policy, id api.OverrideID) []*api.Policy {
 	}
 }
 
-// readChanges reads the limits of a contract or a boost. Each has only the fields that the document sets, plus its name.
-// With per or max, it also has its algorithm.
+// IsUnnamedPair reports whether changes look like one unnamed change, read for both parts of p.
+func IsUnnamedPair(p *api.Policy, changes []api.Limit) bool {
+	if len(changes) != 2 || len(p.Limits) != 1 || p.Anonymous == nil || len(p.Anonymous.Limits) != 1 {
+		return false
+	}
+	a, b := changes[0], changes[1]
+	areKnown := policy.LimitNamed(p, a.Name) != nil && policy.LimitNamed(p, b.Name) != nil
+	return areKnown && a.Rate == b.Rate && a.Per == b.Per && a.Max == b.Max
+}
+
+// readChanges reads the limits of a contract or a boost. Each has only the fields that the document sets, plus its
+// name. With per or max, it also has its algorithm. It returns nil if the list stands for a deny.
 func (c *checker) readChanges(list *yaml.Node, id api.OverrideID) (changes []api.Limit) {
 	parts := PartsFor(cmp.Or(c.policy.get(), new(api.Policy)), id)
+	if len(list.Content) == 1 && findField(list.Content[0], "name") == nil {
+		return c.readUnnamedChange(list.Content[0], id, parts)
+	}
 	for i, n := range list.Content {
-		at, before := fmt.Sprintf("limits[%d]", i), len(c.errs)
-		for _, name := range c.namesOfChange(n, at, parts, i, len(list.Content)) {
-			if len(c.errs) > before {
-				break
-			}
-			change := c.readChange(n, at, name, parts)
-			if slices.ContainsFunc(changes, func(l api.Limit) bool { return l.Name == name }) {
-				c.errorf(n, at+".name", "duplicate name %s; change each limit once", quote(name))
-			}
-			changes = append(changes, change)
+		at := fmt.Sprintf("limits[%d]", i)
+		name := fmt.Sprint(limitPrefix, i+1) // as in a policy
+		if field := findField(n, "name"); field != nil {
+			name = n.Content[slices.Index(n.Content, field)+1].Value
 		}
+		change := c.readChange(n, at, name, parts)
+		if slices.ContainsFunc(changes, func(l api.Limit) bool { return l.Name == name }) {
+			c.errorf(n, at+".name", "duplicate name %s; change each limit once", quote(name))
+		}
+		changes = append(changes, change)
 	}
 	return changes
 }
 
-// namesOfChange returns the limits that the ith of count changes is for. Several unnamed changes get their names from
-// their positions, like a policy's limits. A single one means the only limit of each part.
-func (c *checker) namesOfChange(n *yaml.Node, path string, parts []*api.Policy, i, count int) (names []string) {
-	if field := findField(n, "name"); field != nil {
-		return []string{n.Content[slices.Index(n.Content, field)+1].Value}
+// readUnnamedChange reads a change to the only limit. If the other part of the policy has a similar limit with another
+// name, it returns a change for each. It returns nil for the rate 0 among several limits, which denies all takes.
+func (c *checker) readUnnamedChange(n *yaml.Node, id api.OverrideID, parts []*api.Policy) []api.Limit {
+	const path = "limits[0]"
+	var names []string
+	for _, l := range parts[0].Limits {
+		names = append(names, l.Name)
 	}
-	if count > 1 {
-		return []string{fmt.Sprint(limitPrefix, i+1)}
+	// A list from before format 11 may have replaced the policy's limits.
+	if own := c.explanationOf(id).Terms; len(own) == 1 && !slices.Equal(names, []string{own[0].Name}) {
+		return []api.Limit{c.readChange(n, path, own[0].Name, []*api.Policy{{Limits: own}})}
 	}
-	if limits := parts[0].Limits; len(limits) != 1 {
-		for _, l := range limits {
-			names = append(names, l.Name)
-		}
-		if names != nil && !slices.Contains(names, soleLimit) && n.Kind == yaml.MappingNode {
+	before := len(c.errs)
+	if len(names) != 1 {
+		change := c.readChange(n, path, soleLimit, parts)
+		switch {
+		case names == nil, slices.Contains(names, soleLimit), len(c.errs) > before:
+		case change.States("rate") && !change.Overage && !change.Credits && change.Enforcement == "":
+			return nil
+		case !policy.IsComplete(change):
 			c.errorf(n, path+".name", "missing; say which limit changes: %s", describe.Or(names))
 		}
-		return []string{soleLimit}
+		return []api.Limit{change}
 	}
-	for _, part := range parts {
-		if len(part.Limits) == 1 && !slices.Contains(names, part.Limits[0].Name) {
-			names = append(names, part.Limits[0].Name)
-		}
+	changes := []api.Limit{c.readChange(n, path, names[0], parts)}
+	others := parts[len(parts)-1].Limits
+	if len(others) != 1 || others[0].Name == names[0] {
+		return changes
 	}
-	return names
+	var trial checker // the change needn't fit a part that its keys probably don't use
+	other := others[0]
+	second := trial.readChange(n, path, other.Name, parts)
+	replacesPeriod := second.Per != 0 && other.Keep == 0 && !other.Credits
+	if len(trial.errs) == 0 && (other.Per == parts[0].Limits[0].Per || replacesPeriod) {
+		changes = append(changes, second)
+	}
+	return changes
 }
 
 // readChange reads a change to the limit with a name.
@@ -107,8 +132,10 @@ func (c *checker) readChange(n *yaml.Node, path, name string, parts []*api.Polic
 	if l.Credits {
 		c.checkCredits(findField(n, "credits"), path+".credits", l, nil)
 	}
-	omitsZero := has("per") && (base.Credits || l.Credits) // as JSON does in a limit with only credits
-	l.Name, l.Stated = name, policy.StatedFields(l, has("rate") || omitsZero, has("overage"))
+	// JSON omits the rate 0 of a limit that has only credits, unless it has overage.
+	omitsZero := has("per") && (base.Credits || l.Credits) && !has("overage")
+	l.Name = name
+	l.Stated = policy.StatedFields(l, has("rate") || omitsZero, has("overage"))
 	if has("enforcement") {
 		l.Enforcement = cmp.Or(l.Enforcement, api.EnforcementEnforce)
 	}
@@ -124,7 +151,7 @@ func (c *checker) readChange(n *yaml.Node, path, name string, parts []*api.Polic
 	return l
 }
 
-// guessLimit returns a limit that can have some fields, to check the values of a change that names no limit of its policy.
+// guessLimit returns a limit that can have some fields, to check a change that names no limit of its policy.
 // It may add a limit, or change one that the key's contract has added.
 func guessLimit(has func(field string) bool) api.Limit {
 	switch {

@@ -22,7 +22,8 @@ type checker struct {
 	longList     *yamltext.LongList // nil unless the text is a file
 	acceptsLists bool               // a list in a file counts as one document for each item
 
-	policy OverridesOf // the policy whose overrides are being read; nil if it is unknown
+	policy  OverridesOf // the policy whose overrides are being read; nil if it is unknown
+	explain Explainer   // nil if its stored overrides are unknown
 
 	errs  []api.FieldError
 	trial bool // the document is a corrected copy; see [yamltext.Check]
@@ -87,6 +88,7 @@ func (c *checker) readMapping(n *yaml.Node, path, example string, known []string
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key, value := n.Content[i], n.Content[i+1]
 		for ; i+3 < len(n.Content) && continuesNumber(value, n.Content[i+2], n.Content[i+3]); i += 2 {
+			value = new(*value) // a mapping may be read twice
 			value.Value += "," + n.Content[i+2].Value
 		}
 		if !c.checkPlain(key, path) {

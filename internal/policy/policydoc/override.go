@@ -21,11 +21,11 @@ const (
 	maxOverrideTTL = year
 )
 
-// overrideFields are the fields that a document may have. Those after then are ignored, because responses have them or
-// they no longer matter. expires_in_ms is rejected instead: ignoring it would make a temporary override permanent.
+// overrideFields are the fields that a document may have. Those after merge are ignored, because responses have or had
+// them. expires_in_ms is rejected instead: ignoring it would make a temporary override permanent.
 var overrideFields = []string{
 	"key", "network", "limits", "plan", "starts_on", "from_file", "action", "reason", "ttl", "until", "then", "merge",
-	"expires_in_ms", "author", "at", "revision", "replaced", "kind",
+	"expires_in_ms", "author", "at", "revision", "replaced", "dropped", "kind",
 }
 
 // OverridesOf parses the overrides of the policy that it returns, which may be nil. It is called only for an override
@@ -39,16 +39,34 @@ func (of OverridesOf) get() *api.Policy {
 	return of()
 }
 
+// An Explainer returns the stored layers and the limits of an id's keys.
+type Explainer func(api.OverrideID) *api.Explanation
+
+func (c *checker) explanationOf(id api.OverrideID) *api.Explanation {
+	if c.explain == nil {
+		return new(api.Explanation)
+	}
+	return c.explain(id)
+}
+
+// WriteParser parses the overrides in a request to a node, which also knows what is stored.
+type WriteParser struct {
+	Policy  OverridesOf
+	Explain Explainer
+}
+
 // ParseOverride is [OverridesOf.Parse] for an unknown policy.
 func ParseOverride(doc []byte) (api.Override, []api.FieldError) { return OverridesOf(nil).Parse(doc) }
 
 // Parse reads one override in YAML or JSON. It returns the normalized override,
 // without the fields that the server sets, or all errors.
 func (of OverridesOf) Parse(doc []byte) (api.Override, []api.FieldError) {
-	return (&checker{policy: of}).parseOverride(doc)
+	return WriteParser{Policy: of}.Parse(doc)
 }
 
-func (c *checker) parseOverride(doc []byte) (api.Override, []api.FieldError) {
+// Parse is like [OverridesOf.Parse].
+func (p WriteParser) Parse(doc []byte) (api.Override, []api.FieldError) {
+	c := checker{policy: p.Policy, explain: p.Explain}
 	var o api.Override
 	c.readSingle(doc, "override", func(n *yaml.Node) { o = c.readOverride(n) })
 	if len(c.errs) > 0 {
@@ -80,19 +98,19 @@ func (of OverridesOf) ParseEach(file []byte, visit func(api.Override)) []api.Fie
 
 // ParseList reads the elements of a JSON list of overrides. path is the list's name in errors. It returns
 // all overrides or all errors.
-func (of OverridesOf) ParseList(path string, docs []json.RawMessage) ([]api.Override, []api.FieldError) {
+func (p WriteParser) ParseList(path string, docs []json.RawMessage) ([]api.Override, []api.FieldError) {
 	var c checker
 	list := make([]api.Override, len(docs))
 	for i, doc := range docs {
-		one := checker{policy: of}
+		one := checker{policy: p.Policy, explain: p.Explain}
 		if n := yamltext.ParseJSON(doc); n != nil && len(doc) <= maxDocumentBytes {
 			if list[i] = one.readOverride(n); len(one.errs) == 0 {
 				continue
 			}
 		}
 		var errs []api.FieldError
-		list[i], errs = of.Parse(doc) // it is slower, but finds the causes of errors
-		for _, e := range errs {      // their lines count from the start of the element, so they would mislead
+		list[i], errs = p.Parse(doc) // it is slower, but finds the causes of errors
+		for _, e := range errs {     // their lines count from the start of the element, so they would mislead
 			c.errorf(nil, strings.TrimSuffix(fmt.Sprintf("%s[%d].%s", path, i, e.Path), "."), "%s", e.Message)
 		}
 	}
@@ -108,11 +126,12 @@ func (c *checker) readOverride(n *yaml.Node) (o api.Override) {
 		return o
 	}
 	o.Key, o.Network = c.readOverrideID(n, fields)
+	isResponse := fields["revision"] != nil
 	if _, ok := fields["plan"]; ok {
 		c.readAssignment(fields, &o)
 	} else {
 		o.Limits, o.Action = c.readOverrideEffect(n, fields, o.ID())
-		if v := fields["starts_on"]; v != nil {
+		if v := fields["starts_on"]; v != nil && !isResponse {
 			c.errorf(v, "starts_on", "this field only works with plan; without one, put it into a limit with per: month")
 		}
 	}
@@ -124,11 +143,19 @@ func (c *checker) readOverride(n *yaml.Node) (o api.Override) {
 	if v := fields["ttl"]; v != nil {
 		o.TTL, _ = c.readDuration(v, "ttl", minOverrideTTL, maxOverrideTTL)
 	}
-	if v := fields["until"]; v != nil && (o.TTL == 0 || fields["revision"] == nil) { // otherwise, it is from a response
+	if v := fields["until"]; v != nil && (o.TTL == 0 || !isResponse) {
 		o.Until = c.readUntil(v, fields)
 	}
 	if v := fields["then"]; v != nil && findField(v, "revision") == nil { // otherwise, it is from a response
 		o.Then = c.readThen(v, fields)
+	} else if isResponse && o.Plan != "" && o.IsTemporary() {
+		o.Then = c.storedSuccessor(&o)
+	}
+	if v := fields["merge"]; v != nil { // it matters only until the cluster is finalized
+		o.Merge = c.readBool(v, "merge")
+		if o.Merge && o.Limits == nil {
+			c.errorf(v, "merge", "merge only changes named limits; remove merge, or list those limits")
+		}
 	}
 	if v := fields["from_file"]; v != nil {
 		o.FromFile = c.readBool(v, "from_file") && (policy.IsPlanOrBan(&o) || !o.IsTemporary())
@@ -139,13 +166,31 @@ func (c *checker) readOverride(n *yaml.Node) (o api.Override) {
 	return o
 }
 
+// storedSuccessor returns the plan that follows o, if o was read from the top of its stack, or nil. Without its
+// successor, a plan that is written back would become a trial.
+func (c *checker) storedSuccessor(o *api.Override) *api.Override {
+	top := c.explanationOf(o.ID()).Override
+	if top == nil || top.ID() != o.ID() || top.Then == nil {
+		return nil
+	}
+	if top.Kind != api.KindPlan || top.Plan != o.Plan {
+		return nil
+	}
+	next := &api.Override{Plan: top.Then.Plan, Reason: top.Then.Reason}
+	if top.Then.StartsOn != top.StartsOn { // otherwise, it follows the day of o
+		next.StartsOn = top.Then.StartsOn
+	}
+	return next
+}
+
 // readUntil checks the text of that field. Only a node knows which time it means.
 func (c *checker) readUntil(n *yaml.Node, fields fieldMap) string {
 	text := strings.TrimSpace(n.Value)
 	if fields["ttl"] != nil {
 		c.errorf(n, "until", "an override has ttl or until, not both; remove one")
 	} else if _, err := humantime.Parse(text, time.UTC); err != nil && text != api.UntilRenewal {
-		c.errorf(n, "until", "invalid time %s; %s", quote(text), human.Advice(err, "use renewal, or a time such as 2027-01-31T12:00:00Z"))
+		advice := human.Advice(err, "use renewal, or a time such as 2027-01-31T12:00:00Z")
+		c.errorf(n, "until", "invalid time %s; %s", quote(text), advice)
 	}
 	return text
 }
@@ -197,5 +242,8 @@ func (c *checker) readOverrideEffect(n *yaml.Node, fields fieldMap, id api.Overr
 	if list == nil || list.Kind != yaml.SequenceNode || len(list.Content) == 0 || len(list.Content) > policy.MaxLimits {
 		return c.readRequiredLimits(n, "", fields), "" // it says what is wrong
 	}
-	return c.readChanges(list, id), ""
+	if changes := c.readChanges(list, id); changes != nil {
+		return changes, ""
+	}
+	return nil, api.ActionDeny
 }

@@ -73,6 +73,9 @@ type Doc struct {
 	// about overrides.
 	Overrides    []api.Override
 	HasOverrides bool
+	// AsWritten has the limits of overrides without what they inherit from the policy, if that differs. Before format
+	// 11, they were stored that way.
+	AsWritten map[api.OverrideID][]api.Limit
 }
 
 // ParseAll reads a file of policies, separated by "---". It returns all policies or all
@@ -179,7 +182,8 @@ func (c *checker) readPolicy(n *yaml.Node, name string, known []string) Doc {
 	c.policy = func() *api.Policy { return &p }
 	d := Doc{Policy: p, Line: n.Line, Revision: revision}
 	if v := fields["overrides"]; v != nil {
-		d.Overrides, d.HasOverrides = c.readPermanentOverrides(v), true
+		d.HasOverrides = true
+		c.readPermanentOverrides(&d, v)
 	}
 	return d
 }

@@ -4,28 +4,28 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/text/yamltext"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // readPermanentOverrides reads the field overrides of a policy in a file.
-func (c *checker) readPermanentOverrides(n *yaml.Node) []api.Override {
+func (c *checker) readPermanentOverrides(d *Doc, n *yaml.Node) {
 	switch {
 	case n.ShortTag() == "!!null": // such as a list whose entries are all commented out
 		c.errorf(n, "overrides", "the list is missing; write overrides: [] to remove those that a file has set, "+
 			"or remove the field to leave them as they are")
-		return nil
 	case n.Kind != yaml.SequenceNode:
 		c.errorf(n, "overrides", "must be a list such as [{key: vip, action: allow}], not %s", kindOf(n))
-		return nil
+	default:
+		c.appendPermanent(d, n, 0, map[api.OverrideID]int{})
 	}
-	return c.appendPermanent(nil, n, 0, map[api.OverrideID]int{})
 }
 
 // longOverrides reads the overrides of a policy that is too long to parse at once. It adds them to the last of docs.
@@ -37,7 +37,7 @@ func (c *checker) longOverrides(docs *[]Doc) *yamltext.LongList {
 	)
 	read := func(n *yaml.Node) {
 		if c.trial {
-			c.appendPermanent(nil, n, first, map[api.OverrideID]int{})
+			c.appendPermanent(new(Doc), n, first, map[api.OverrideID]int{})
 			return
 		}
 		if docCount != len(*docs) {
@@ -45,30 +45,31 @@ func (c *checker) longOverrides(docs *[]Doc) *yamltext.LongList {
 		}
 		d := &(*docs)[docCount-1]
 		first, next = next, next+len(n.Content)
-		d.Overrides = c.appendPermanent(d.Overrides, n, first, lines)
+		c.appendPermanent(d, n, first, lines)
 	}
 	return &yamltext.LongList{Field: "overrides", Check: c.asCheck(read), Advice: "If one policy has that many " +
 		`overrides, list them in YAML with a line that begins with "- " for each, ` +
 		"or load them with 'rlstore policy override set -f'"}
 }
 
-// appendPermanent appends the items of n to list. In errors, their indexes start at offset. lines has the line of each
+// appendPermanent appends the items of n to d. In errors, their indexes start at offset. lines has the line of each
 // override so far.
-func (c *checker) appendPermanent(list []api.Override, n *yaml.Node, offset int,
-	lines map[api.OverrideID]int) []api.Override {
+func (c *checker) appendPermanent(d *Doc, n *yaml.Node, offset int, lines map[api.OverrideID]int) {
 	for i, item := range n.Content {
 		before := len(c.errs)
 		if c.checkPermanent(item) {
-			list = append(list, c.readOverride(item))
+			d.Overrides = append(d.Overrides, c.readOverride(item))
 		}
 		if len(c.errs) == before {
-			o := &list[len(list)-1]
+			o := &d.Overrides[len(d.Overrides)-1]
+			d.noteAsWritten(o, item)
 			if p := c.policy.get(); p != nil {
-				if problem := policy.CheckOverrideFits(p, o, header.Newest); problem != nil {
+				if problem := policy.CheckOverrideFits(p, o, uint8(formats.Terms)); problem != nil {
 					c.addProblem(item, "", problem)
 				}
 			}
 			o.FromFile = true
+			o.Merge = false
 			id := o.ID()
 			if first, ok := lines[id]; ok {
 				c.errorf(item, "", "duplicate override for %s, also defined on line %d", quote(id.String()), first)
@@ -80,7 +81,22 @@ func (c *checker) appendPermanent(list []api.Override, n *yaml.Node, offset int,
 			c.errs[j].Path = strings.TrimSuffix(fmt.Sprintf("overrides[%d].%s", offset+i, c.errs[j].Path), ".")
 		}
 	}
-	return list
+}
+
+// noteAsWritten adds the override o, which was read from n, to d.AsWritten.
+func (d *Doc) noteAsWritten(o *api.Override, n *yaml.Node) {
+	if o.Limits == nil {
+		return
+	}
+	var withoutPolicy checker
+	limits := withoutPolicy.readOverride(n).Limits
+	if len(withoutPolicy.errs) > 0 || slices.Equal(limits, o.Limits) {
+		return
+	}
+	if d.AsWritten == nil {
+		d.AsWritten = map[api.OverrideID][]api.Limit{}
+	}
+	d.AsWritten[o.ID()] = limits
 }
 
 // checkPermanent adds an error and returns false if the override n would expire. Each apply would start its time again.

@@ -23,7 +23,7 @@ func TestMistakesInAFilesOverridesHaveALineAndAPath(t *testing.T) {
 		"\n- k":                                 "4 overrides[0]: must be a mapping",
 		"\n- key: k\n  action: deny\n  ttl: 1h": "6 overrides[0].ttl: overrides in a policy file are permanent",
 		"[{key: k, expires_in_ms: 5}]":          "3 overrides[0].expires_in_ms: overrides in a policy file are",
-		"\n- {key: k, limits: [{per: 1s}]}":     "4 overrides[0].limits[0].rate: ",
+		"\n- {key: k, limits: [{rate: x}]}":     "4 overrides[0].limits[0].rate: ",
 
 		"\n- {network: '::A/128', action: deny}\n- {network: '::a/128', action: allow}": "5 overrides[1]: duplicate",
 	} {

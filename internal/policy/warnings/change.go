@@ -1,8 +1,6 @@
 package warnings
 
 import (
-	"cmp"
-
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 )
@@ -30,13 +28,22 @@ func (c *Change) Learn(x *api.Explanation) {
 // Compare completes a write from the explanations before and after it.
 func (c *Change) Compare(before, after *api.Explanation) {
 	if c.ID.Action == api.ActionBan {
-		c.Old, c.Stored = overrides.Applying(before, c.ID), cmp.Or(overrides.Applying(after, c.ID), c.Stored)
+		c.Old = overrides.Applying(before, c.ID)
+		c.setStored(overrides.Applying(after, c.ID))
 		return
 	}
 	c.Learn(before)
 	c.Ban = after.Ban // the same edit may have lifted one
-	if stored := overrides.Current(after, c.ID); stored != nil && stored.ID() == c.ID {
-		stored.Replaced = c.Stored.Replaced
-		c.Stored = stored
+	c.setStored(overrides.Current(after, c.ID))
+}
+
+// setStored replaces c.Stored by a stack, if that is of its target, and keeps the list of replaced layers.
+func (c *Change) setStored(stack *api.Override) {
+	if stack == nil || stack.ID() != c.ID {
+		return
 	}
+	if c.Stored != nil {
+		stack.Replaced = c.Stored.Replaced
+	}
+	c.Stored = stack
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policy/describe"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/util/safetext"
@@ -46,13 +47,14 @@ func ofWrite(p *api.Policy, c Change) []Warning {
 	return list
 }
 
-// IsUnexpectedLoss reports whether the author of a write may not expect it to end a layer. That is a file's ban, or the
-// terms that an action or limits erase until the cluster is finalized.
+// IsUnexpectedLoss reports whether the author of a write may not expect it to end a layer. That is a file's ban, or
+// terms of another kind, which only a plan ends once the cluster is finalized.
 func IsUnexpectedLoss(lost, write *api.Override) bool {
 	if overrides.IsBan(lost) {
 		return lost.FromFile
 	}
-	erasesTerms := write.Action != "" && lost.Action == "" || write.Limits != nil && lost.Plan != ""
+	kind := policy.KindOf(write)
+	erasesTerms := kind != api.KindPlan && lost.Action == "" && policy.KindOf(lost) != kind
 	return erasesTerms && !(write.FromFile && lost.FromFile)
 }
 
@@ -79,12 +81,12 @@ func lostBillingDay(c Change) []Warning {
 }
 
 // neighbors warns if a ban or other overrides keep a change from having its effect.
-func neighbors(policy string, c Change) (list []Warning) {
+func neighbors(policyName string, c Change) (list []Warning) {
 	name := c.ID.String()
 	if c.Ban != nil {
 		list = append(list, warn("%s stays banned", safetext.Line(name)).
 			remedy("to end that, lift the %s", safetext.Line(describe.Subject(c.Ban.ID()))).
-			command("to lift the ban, run: %s", describe.LiftCommand(policy, c.Ban)))
+			command("to lift the ban, run: %s", describe.LiftCommand(policyName, c.Ban)))
 	}
 	if len(c.Served) > 0 {
 		list = append(list, warn("deny doesn't cover the keys in %s that have overrides of their own: %s",
