@@ -85,20 +85,15 @@ func (r *policyRepo) state() map[string]string {
 	return state
 }
 
-const coveredMark = " beneath "
-
-// addToState keeps a temporary override that has the same override beneath it.
-func addToState(state map[string]string, p api.Policy, overrides []api.Override) {
+// addToState gives a temporary layer an entry of its own.
+func addToState(state map[string]string, p api.Policy, stacks []api.Override) {
 	state[p.Name] = fmt.Sprint(p.Limits, p.Enforcement, p.BlockFor, p.TimeZone)
-	for _, o := range overrides {
-		text := fmt.Sprint(o.Limits, o.Action, o.Reason)
-		if o.Then != nil {
-			text = fmt.Sprint(o.Then.Limits, o.Then.Action, o.Then.Reason) + coveredMark + text
-		}
-		if o.ExpiresInMS > 0 {
-			text += " temporary"
-		}
-		if key := p.Name + " " + o.ID().String(); !strings.HasPrefix(state[key], text+coveredMark) {
+	for _, stack := range stacks {
+		for o := &stack; o != nil; o = o.Then {
+			key, text := p.Name+" "+stack.ID().String(), fmt.Sprint(o.Limits, o.Action, o.Reason)
+			if o.ExpiresInMS > 0 {
+				key += " temporary"
+			}
 			state[key] = text
 		}
 	}
@@ -126,7 +121,8 @@ func randomPolicy(rng *rand.Rand, name string) string {
 		pick(rng, `network: "2001:DB8:0::/64"`, `network: "2001:db8::/64"`)} {
 		if rng.IntN(2) == 0 {
 			effect := pick(rng, "action: allow", "action: deny", "action: deny, reason: abuse",
-				"limits: [{rate: 0, per: 1s}]", "limits: ["+pick(rng, limits...)+"]")
+				"limits: [{name: a, rate: 0}], reason: closed", "limits: [{name: a, rate: 7}]",
+				"limits: [{name: a, rate: 7, per: 1m}]", "limits: [{name: a, burst: 7, enforcement: shadow}]")
 			overrides = append(overrides, "{"+id+", "+effect+"}")
 		}
 	}
@@ -181,10 +177,10 @@ func stateAfterApply(t *testing.T, before, files map[string]string, prune string
 		t.Fatal(errs)
 	}
 	after := maps.Clone(before)
-	maps.DeleteFunc(after, func(key, text string) bool {
+	maps.DeleteFunc(after, func(key, _ string) bool {
 		name, _, _ := strings.Cut(key, " ")
 		if i := slices.IndexFunc(docs, func(d policydoc.Doc) bool { return d.Policy.Name == name }); i >= 0 {
-			return docs[i].HasOverrides && !strings.HasSuffix(text, "temporary")
+			return docs[i].HasOverrides && !strings.HasSuffix(key, "temporary")
 		}
 		return strings.HasSuffix(prune, "all") || strings.HasSuffix(prune, "shop") && name == "shop/a"
 	})

@@ -260,10 +260,13 @@ func writeOverrideRows(w io.Writer, x *api.Explanation) {
 	} else if x.Layers == nil { // the node hasn't been upgraded yet
 		cli.WriteRow(w, "override", cmp.Or(o.Network, o.Key)+": "+describe.Override(o))
 	}
+	var above api.Override
 	for _, layer := range x.Layers {
 		o := &layer.Override
 		cli.WriteRow(w, "override", cmp.Or(o.Network, o.Key)+": "+describe.Layer(o))
 		switch gives := describe.Limits(layer.Limits); {
+		case o.Kind == api.KindPlan && above.Kind == api.KindPlan && o.ID() == above.ID():
+			cli.WriteRow(w, "", "  begins when plan "+above.Plan+" ends")
 		case layer.Hidden:
 			cli.WriteRow(w, "", "  has no effect now")
 		case o.Action != "", o.Limits != nil && gives == describe.Limits(o.Limits):
@@ -272,6 +275,7 @@ func writeOverrideRows(w io.Writer, x *api.Explanation) {
 		default:
 			cli.WriteRow(w, "", "  gives "+gives)
 		}
+		above = *o
 	}
 }
 

@@ -3,12 +3,14 @@ package policycmd
 import (
 	"cmp"
 	"slices"
+	"sync"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/policy/policydoc"
 	"github.com/rlstore/rlstore/internal/policy/warnings"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // A file has at most one entry for each target, and one for its ban. The entry is one permanent layer of the target's
@@ -34,7 +36,7 @@ func onlyLayers(stack *api.Override, matches func(*api.Override) bool) *api.Over
 // isFromFile reports whether apply removes a layer that the file's list lacks.
 func isFromFile(o *api.Override) bool { return o.FromFile && !overrides.IsTemporary(o) }
 
-// hasUnknownOwner reports whether o is a contract or a permanent action that no file is known to have set. o may be nil.
+// hasUnknownOwner reports whether o is a contract or a permanent action that no file has set. o may be nil.
 func hasUnknownOwner(o *api.Override) bool {
 	return o != nil && !o.FromFile && !overrides.IsTemporary(o) && !policy.IsPlanOrBan(o)
 }
@@ -59,11 +61,19 @@ type fileEntries struct {
 	*policydoc.Doc
 	AsWritten map[api.OverrideID][]api.Limit
 	hasLayers bool // the cluster is finalized; until then, a write replaces a whole stack, and a removal takes its top
+
+	stored   []api.Override                              // see [storedForFile]
+	covering func() func(api.OverrideID) []*api.Override // indexes stored, which few comparisons need
 }
 
-// changes returns what makes the file's entries the only layers from a file. The Old of each has the layers that it ends.
-func (f fileEntries) changes(stored []api.Override) (changes []warnings.Change) {
-	unlisted := byID(stored)
+func newFileEntries(d *policydoc.Doc, format uint8, stored []api.Override) fileEntries {
+	index := func() func(api.OverrideID) []*api.Override { return overrides.Lookup(stored) }
+	return fileEntries{Doc: d, hasLayers: formats.Terms.In(format), stored: stored, covering: sync.OnceValue(index)}
+}
+
+// changes returns what makes the entries the only layers from a file. The Old of each has the layers that it ends.
+func (f fileEntries) changes() (changes []warnings.Change) {
+	unlisted := byID(f.stored)
 	for i := range f.Overrides {
 		entry, id := &f.Overrides[i], f.Overrides[i].ID()
 		stack := unlisted[id]
@@ -75,8 +85,8 @@ func (f fileEntries) changes(stored []api.Override) (changes []warnings.Change) 
 			changes = append(changes, warnings.Change{ID: id, Old: old, New: entry, Day: overrides.BillingDay(old)})
 		}
 	}
-	for i := range stored {
-		stack := &stored[i]
+	for i := range f.stored {
+		stack := &f.stored[i]
 		if unlisted[stack.ID()] != nil && (f.hasLayers || isFromFile(stack)) {
 			if old := onlyLayers(stack, isFromFile); old != nil {
 				changes = append(changes, warnings.Change{ID: old.ID(), Old: old})
@@ -119,7 +129,7 @@ func (f fileEntries) fulfills(layer, entry *api.Override) bool {
 func (f fileEntries) isInFormat10(layer, entry *api.Override) bool {
 	p := &f.Policy
 	if layer.Action == api.ActionDeny {
-		return !slices.ContainsFunc(entry.Limits, func(change api.Limit) bool { return !closes(p, change) })
+		return slices.ContainsFunc(entry.Limits, f.closes)
 	}
 	parts := policydoc.PartsFor(p, entry.ID())
 	if !policy.IsList(layer.Limits) || f.hasLayers && wouldChange(parts, p, layer, entry) {
@@ -133,23 +143,24 @@ func (f fileEntries) isInFormat10(layer, entry *api.Override) bool {
 	if slices.EqualFunc(layer.Limits, entry.Limits, isAlone) {
 		return true
 	}
-	if list, ok := overrides.CompleteList(p, entry, parts[0].Limits); ok {
-		return slices.Equal(layer.Limits, list)
-	}
+	// A merge starts from the wider targets as they were before the same apply, so they may be missing from it.
 	return slices.ContainsFunc(parts, func(part *api.Policy) bool {
-		return slices.Equal(layer.Limits, overrides.MergedList(p, entry, part.Limits))
+		isMergedOn := func(wider []*api.Override) bool {
+			return slices.Equal(layer.Limits, overrides.MergedList(p, entry, overrides.Shape(p, part, wider)))
+		}
+		return isMergedOn(nil) || isMergedOn(f.covering()(entry.ID())[1:])
 	})
 }
 
 // closes reports whether a change makes its limit deny every take.
-func closes(p *api.Policy, change api.Limit) bool {
-	inPolicy := cmp.Or(policy.LimitNamed(p, change.Name), &change)
+func (f fileEntries) closes(change api.Limit) bool {
+	inPolicy := cmp.Or(policy.LimitNamed(&f.Policy, change.Name), &change)
 	isEnforced := change.Enforcement != api.EnforcementShadow
 	return change.States("rate") && isEnforced && !change.Overage && !inPolicy.Credits
 }
 
-// wouldChange reports whether an entry would change a limit if the layer were a contract. A response doesn't tell a list
-// from a contract that names the same limits, and an edit such as overage: false must never be skipped.
+// wouldChange reports whether an entry would change a limit if the layer were a contract. A response doesn't tell a
+// list from a contract that names the same limits, and an edit such as overage: false must never be skipped.
 func wouldChange(parts []*api.Policy, p *api.Policy, layer, entry *api.Override) bool {
 	return slices.ContainsFunc(parts, func(part *api.Policy) bool {
 		now := policy.Apply(p, part.Limits, layer.Limits, nil)

@@ -83,8 +83,8 @@ func (p *plan) findHazards(ctx context.Context, c *client.Client) (list []hazard
 	return list, nil
 }
 
-// withoutReplacedLimits hides the limits of the contracts that docs[i] replaces or removes, so that they don't block the
-// edit of their policy. The node still sees them, because the policy is sent first, so that edit must then be forced.
+// withoutReplacedLimits hides the limits of the contracts that docs[i] replaces or removes, so that they don't block
+// the edit of their policy. The node still sees them, because the policy is sent first, so that edit is then forced.
 func (p *plan) withoutReplacedLimits(i int, stacks iter.Seq[api.Override]) iter.Seq[api.Override] {
 	return func(yield func(api.Override) bool) {
 		replaced := map[api.OverrideID]*api.Override{}

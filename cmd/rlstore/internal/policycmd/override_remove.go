@@ -120,7 +120,9 @@ func (o *overrideRemoveOptions) remove(ctx context.Context, a *cli.App, c *clien
 	}
 	removed := o.removedFrom(o.stackIn(&before))
 	noun := cmp.Or(o.id.Action, o.id.Kind, "override")
-	if o.id.Kind == api.KindFile || o.id.Kind == api.KindPlan && overrides.Find(removed, api.KindPlan) == nil {
+	if o.id.Kind == api.KindFile {
+		noun = "file entry"
+	} else if o.id.Kind == api.KindPlan && removed != nil && overrides.Find(removed, api.KindPlan) == nil {
 		noun = "override"
 	}
 	subject := fmt.Sprintf("%s for %s in policy %s", noun, o.id, o.policy)
@@ -182,7 +184,8 @@ func (o *overrideRemoveOptions) writeRest(w io.Writer, x *api.Explanation) {
 		fmt.Fprintf(w, "The override for %s applies: %s\n", stack.ID(), describe.Override(stack))
 	}
 	for _, ban := range x.Bans {
-		fmt.Fprintf(w, "It stays banned. To lift the ban of %s, run: %s\n", ban.ID(), describe.LiftCommand(o.policy, &ban))
+		command := describe.LiftCommand(o.policy, &ban)
+		fmt.Fprintf(w, "It stays banned. To lift the ban of %s, run: %s\n", ban.ID(), command)
 	}
 }
 

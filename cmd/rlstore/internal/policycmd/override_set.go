@@ -37,6 +37,7 @@ type overrideSetOptions struct {
 	action  string
 	ttl     string
 	until   string
+	merge   bool // only a cluster that isn't finalized looks at it, to refuse what would erase a plan
 
 	plan, startsOn, then string
 }
@@ -91,9 +92,10 @@ no caller would match the key, a deny would hide the boost, or a ban covers an e
 	o.Register(cmd)
 	cli.RegisterForce(cmd, &o.Force)
 	o.confirmation.Register(cmd)
-	cmd.Flags().Bool("merge", false, "ignored, because every --limit changes only its own fields")
+	cmd.Flags().BoolVar(&o.merge, "merge", false, "unnecessary, because every --limit changes only its own fields")
 	cmd.Flags().Lookup("merge").Hidden = true
-	cmd.Flags().StringArrayVar(&o.limits, "limit", nil, "a changed `limit`, such as name=burst,rate=500; can be repeated")
+	cmd.Flags().StringArrayVar(&o.limits, "limit", nil,
+		"a changed `limit`, such as name=burst,rate=500; can be repeated")
 	cmd.Flags().StringVar(&o.action, "action", "", "`action` for every take, instead of --limit: allow, deny or ban")
 	cmd.Flags().StringVar(&o.plan, "plan", "", "a `plan` of the policy, instead of --limit")
 	cmd.Flags().StringVar(&o.startsOn, "starts-on", "", "with --plan: the key's billing `day` of the month, 1 to 31")
@@ -215,6 +217,9 @@ func (o *overrideSetOptions) fromFlags(args []string, parser policydoc.Overrides
 	}
 	if len(limits) > 0 {
 		doc["limits"] = limits
+	}
+	if o.merge {
+		doc["merge"] = true
 	}
 	if o.then != "" {
 		doc["then"] = map[string]string{"plan": o.then}

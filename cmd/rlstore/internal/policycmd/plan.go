@@ -15,7 +15,6 @@ import (
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/policy/policydoc"
 	"github.com/rlstore/rlstore/internal/policy/warnings"
-	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // plan is what it takes to make the cluster match the files. diff prints it, and apply carries it out.
@@ -69,9 +68,10 @@ func newPlan(ctx context.Context, c *client.Client, docs []policydoc.Doc, prune 
 		if err != nil && !errors.Is(err, client.ErrUnknownPolicy) {
 			return nil, cli.WithSubject("policy "+d.Policy.Name, err)
 		}
-		changes := p.entries(i).changes(stored)
-		noteNeighbors(changes, leftAlone(stored, d.Overrides))
-		p.before, p.overrides, p.stored = append(p.before, old), append(p.overrides, changes), append(p.stored, stored)
+		p.before = append(p.before, old)
+		p.stored = append(p.stored, stored)
+		p.overrides = append(p.overrides, p.entries(i).changes())
+		noteNeighbors(p.overrides[i], leftAlone(stored, d.Overrides))
 	}
 	if prune.enabled {
 		p.unusedNamespaces = prune.unusedNamespaces(list.Policies, docs)
@@ -85,7 +85,7 @@ func newPlan(ctx context.Context, c *client.Client, docs []policydoc.Doc, prune 
 	return p, err
 }
 
-func (p *plan) entries(i int) fileEntries { return fileEntries{&p.docs[i], nil, formats.Terms.In(p.format)} }
+func (p *plan) entries(i int) fileEntries { return newFileEntries(&p.docs[i], p.format, p.stored[i]) }
 
 // storedForFile returns the stored overrides and bans, except for those that have no bearing on d's list.
 func storedForFile(ctx context.Context, c *client.Client, d *policydoc.Doc) ([]api.Override, error) {
@@ -159,7 +159,7 @@ func (p *plan) warn(w io.Writer) (mustConfirm string, mayUndo bool) {
 			warnAboutUndoneOverrides(w, &p.before[i], &d, p.overrides[i])
 		}
 		warnAboutOverrides(w, &d.Policy, p.affectedOverrides(i))
-		noteWhatStays(w, p.entries(i), p.stored[i])
+		noteWhatStays(w, p.entries(i))
 		p.noteDrift(w, i)
 	}
 	for _, ns := range p.unusedNamespaces {
@@ -195,11 +195,11 @@ func noteRemovals(w io.Writer, policy string, changes []warnings.Change) {
 }
 
 // noteWhatStays names the keys for which the cluster will differ from the file, although the plan doesn't change them.
-func noteWhatStays(w io.Writer, d fileEntries, stored []api.Override) {
+func noteWhatStays(w io.Writer, d fileEntries) {
 	listed := byID(d.Overrides)
 	var covered, unlisted, denied, bans []string
-	for i := range stored {
-		stack := &stored[i]
+	for i := range d.stored {
+		stack := &d.stored[i]
 		entry, name := listed[stack.ID()], stack.ID().String()
 		if entry == nil {
 			if !d.hasLayers && firstLayer(stack.Then, isFromFile) != nil {
@@ -213,7 +213,7 @@ func noteWhatStays(w io.Writer, d fileEntries, stored []api.Override) {
 			covered = append(covered, name)
 		case overrides.IsBan(layer) && !layer.FromFile:
 			bans = append(bans, name)
-		case layer.Action != entry.Action && len(entry.Limits) < len(d.Policy.Limits):
+		case layer.Action != entry.Action && len(d.Policy.Limits) > 1:
 			denied = append(denied, name)
 		}
 	}
