@@ -96,7 +96,7 @@ type answer struct {
 type details struct {
 	Credits   int
 	Plan, Key string
-	Replaced  string // the plans or actions, with commas
+	Replaced  string // the plans, actions or kinds, with commas
 	Budgets   [2]int // what each has left
 }
 

@@ -36,6 +36,8 @@ type goCall struct {
 	Also, With                []api.Budget
 	Priority, Fail            bool
 	Plan, Then, Action, Grant string
+	Kind                      string
+	Limits                    []map[string]any
 	Amount                    int64
 	Peer                      string
 	ForwardedFor              string `json:"forwarded_for"`
@@ -203,11 +205,11 @@ func (call goCall) run(ctx context.Context, c *client.Client) (answer, error) {
 		return call.acquire(ctx, c)
 	case "pause":
 		return answer{}, c.Pause(ctx, policy, key, millis(call.DurationMS))
-	case "set_plan", "set_override", "ban", "lift_ban":
+	case "set_plan", "set_override", "remove_override", "ban", "lift_ban":
 		o, err := call.edit(ctx, c)
 		var replaced []string
 		for _, each := range o.Replaced {
-			replaced = append(replaced, cmp.Or(each.Plan, each.Action))
+			replaced = append(replaced, cmp.Or(each.Plan, each.Action, each.Kind))
 		}
 		return answer{details: details{Plan: o.Plan, Replaced: strings.Join(replaced, ",")}}, err
 	case "add_credits":
@@ -300,8 +302,22 @@ func (call goCall) edit(ctx context.Context, c *client.Client) (api.Override, er
 		return c.Ban(ctx, call.Policy, call.Key, opts...)
 	case call.Op == "lift_ban":
 		return api.Override{}, c.LiftBan(ctx, call.Policy, call.Key)
+	case call.Op == "remove_override":
+		return api.Override{}, call.remove(ctx, c)
 	case call.Op == "set_plan" && isPattern: // only SetPlan rejects it, but only PutOverride says what it has replaced
 		return api.Override{}, c.SetPlan(ctx, call.Policy, call.Key, call.Plan, 0, opts...)
 	}
-	return c.PutOverride(ctx, call.Policy, api.Override{Key: call.Key, Plan: call.Plan, Action: call.Action}, opts...)
+	o := api.Override{Key: call.Key, Plan: call.Plan, Action: call.Action, LimitFields: call.Limits}
+	return c.PutOverride(ctx, call.Policy, o, opts...)
+}
+
+func (call goCall) remove(ctx context.Context, c *client.Client) error {
+	var opts []client.PolicyOption
+	if call.Kind != "" {
+		opts = append(opts, client.Kind(call.Kind))
+	}
+	if call.Action != "" {
+		opts = append(opts, client.Action(call.Action))
+	}
+	return c.DeleteOverride(ctx, call.Policy, call.Key, opts...)
 }

@@ -8,7 +8,9 @@ export { WebhookError } from "./errors.js";
 export type { ClusterEvent, EventsOptions } from "./transport/events.js";
 export type { Permit, Reservation, Settlement } from "./transport/hold.js";
 export { addressKey, clientAddress, hashed, type Id } from "./middleware/keys.js";
-export type { BanOptions, Limit, Override, OverrideId, OverrideOptions, PlanOptions } from "./types/overrides.js";
+export type {
+  BanOptions, Limit, Override, OverrideId, OverrideOptions, PlanOptions, RemovalOptions,
+} from "./types/overrides.js";
 export type { Budget, BudgetOptions, ChargeOptions, Costs, KeyOptions, Moment } from "./types/request.js";
 export type { Usage, UsageList, UsageOptions } from "./types/usage.js";
 export type { RefundOptions, TakeOptions, WaitOptions } from "./types/request.js";

@@ -12,7 +12,7 @@ let callers = new AbortController(); // of the calls in progress
 
 const answer = (result, { remaining, source, receipt, credits, balance, plan, replaced, key, budgets } = {}) => ({
   result, remaining, source, receipt, plan,
-  replaced: replaced?.map((each) => each.plan ?? each.action).join(),
+  replaced: replaced?.map((each) => each.plan ?? each.action ?? each.kind).join(),
   credits: credits ?? balance,
   key: budgets && key,
   budgets: budgets?.map((budget) => budget.remaining),
@@ -41,7 +41,7 @@ async function visit(client, { policy, peer, forwarded_for: forwardedFor }) {
 }
 
 async function run(client, call) {
-  const { op, policy, key, cost, receipt, also, priority } = call;
+  const { op, policy, key, cost, receipt, also, priority, limits, kind, action } = call;
   const { ttl_ms: ttlMs, on_expiry: onExpiry, max_wait_ms: maxWaitMs } = call;
   const { signal } = callers;
   const scope = (held) => work(call, signal, held);
@@ -69,7 +69,9 @@ async function run(client, call) {
     case "set_plan":
       return edit(() => client.setPlan(policy, key, call.plan, { ttlMs, then: call.then }));
     case "set_override":
-      return edit(() => client.setOverride(policy, { key, plan: call.plan, action: call.action, ttlMs }));
+      return edit(() => client.setOverride(policy, { key, plan: call.plan, limits, action, ttlMs }));
+    case "remove_override":
+      return edit(() => client.removeOverride(policy, { key, kind, action }));
     case "ban":
       return edit(() => client.ban(policy, key, { ttlMs }));
     case "lift_ban":

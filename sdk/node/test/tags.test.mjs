@@ -28,7 +28,11 @@ test("a tag covers all keys of one customer", async () => {
   assert.deepEqual(await limits(), ["denied", "denied", 60]);
   await client.liftTagBan("per-key", "acme");
   assert.deepEqual(await limits(), [600, 600, 60]);
-  await client.removeTagOverride("per-key", "acme");
+  await client.setOverride("per-key", { key: trial.key, action: "deny" });
+  await assert.rejects(client.removeTagOverride("per-key", "acme"), { code: "conflict" });
+  await client.removeTagOverride("per-key", "acme", { action: "deny" });
+  assert.deepEqual(await limits(), [600, 600, 60]);
+  await client.removeTagOverride("per-key", "acme", { kind: "plan" });
   assert.deepEqual(await limits(), [60, 60, 60]);
   await assert.rejects(client.setPlan("per-key", trial.key, "pro"), /would match other keys/);
   await assert.rejects(client.banTag("per-key", "acme", { ttl_seconds: 60 }), /use ttlMs/);

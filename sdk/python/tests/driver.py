@@ -75,7 +75,7 @@ def invoke(client, call):
         budgets = [call, *(call.get("with") or ())]
         takes = [rlstore.Take(each["policy"], each["key"], cost=call.get("cost", 1)) for each in budgets]
         return client.take_batch(takes, atomic=True)
-    names = ("cost", "receipt", "also", "priority", "plan", "then", "action", "amount", "on_expiry")
+    names = ("cost", "receipt", "also", "priority", "plan", "then", "action", "limits", "kind", "amount", "on_expiry")
     options = {name: call[name] for name in names if name in call}
     if "grant" in call:
         options["id"] = call["grant"]
@@ -94,7 +94,7 @@ def describe(result):
     if isinstance(result, list):
         return describe(result[0])
     if isinstance(result, rlstore.Override):
-        replaced = ",".join(each.plan or each.action for each in result.replaced)
+        replaced = ",".join(each.plan or each.action or each.kind for each in result.replaced)
         return {"result": "ok", "plan": result.plan, "replaced": replaced}
     if isinstance(result, rlstore.CreditChange | rlstore.CreditList):
         return {"result": "ok", "credits": result.balance}

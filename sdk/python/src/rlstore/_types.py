@@ -131,7 +131,7 @@ class Settlement:
 
 @dataclass(slots=True)
 class Override:
-    """A stored override, which assigns a plan, custom limits or an action to a key or a network."""
+    """One stored layer of the overrides of a key, a pattern or a network."""
 
     key: str | None
     network: str | None
@@ -144,18 +144,15 @@ class Override:
     plan: str | None = None
     starts_on: int | None = None
     then: "Override | None" = field(default=None, compare=False)
-    """The override that the key reverts to when this temporary one expires."""
+    """The layer beneath this one. The order is actions, boosts, trial, contract, plan and the plan that follows."""
     replaced: Sequence["Override"] = field(default=(), compare=False)
-    """The overrides that a write permanently replaced, such as a trial, a deny or custom limits.
-
-    Only set in the result of a write.
-    """
+    """The layers that a write ended, such as a trial, a deny or a contract. Only set in the result of a write."""
     until: datetime | None = None
     """When the override expires, if it was written with `until`."""
-    dropped: Sequence[str] = field(default=(), compare=False)
-    """The billed limits that a write removed from the key, or whose overage it removed.
+    kind: str | None = field(default=None, compare=False)
+    """One of "plan", "trial", "contract", "boost" and "action".
 
-    Only set in the result of a write.
+    A trial is a temporary plan without `then`. Changes to limits are a permanent contract or a temporary boost.
     """
 
 
