@@ -18,8 +18,8 @@ const MaxOverrideEdit = 10_000
 // '*'. Otherwise it matches only that key. Network matches the keys that are addresses or networks inside it.
 //
 // A target has a plan, which a trial can cover. On top lie changes to named limits: a permanent contract and temporary
-// boosts. An allow, deny or ban covers all of this and erases nothing. A key starts from its narrowest target with a plan
-// or a trial, and gets the changes of that target and of each narrower one. The key itself is the narrowest target,
+// boosts. An allow, deny or ban covers all of this and erases nothing. A key starts from its narrowest target with a
+// plan or trial, and gets the changes of that target and of each narrower one. The key itself is the narrowest target,
 // followed by the smallest network and the pattern with the longest prefix.
 type Override struct {
 	Key     string   `json:"key"`               // empty if Network is set
@@ -33,7 +33,7 @@ type Override struct {
 
 	// Merge is ignored, because every write of Limits changes only the fields that it sets.
 	Merge bool `json:"merge,omitempty"`
-	// LimitFields is added to Limits in a request. It can set a field to zero, as in {"name": "month", "overage": false}.
+	// LimitFields is added to Limits in a request. It can set a zero, as in {"name": "month", "overage": false}.
 	LimitFields []map[string]any `json:"-"`
 
 	Plan     string `json:"plan,omitempty"`      // instead of Limits: one of [Policy.Plans]
@@ -41,14 +41,14 @@ type Override struct {
 	FromFile bool   `json:"from_file,omitempty"` // 'rlstore policy apply' set it and may remove it
 
 	// Set by the server.
-	Kind        string `json:"kind,omitempty"`          // see [KindPlan]; only with include=kinds, which the Go client sends
+	Kind        string `json:"kind,omitempty"`          // see [KindPlan]; only with include=kinds
 	ExpiresInMS int64  `json:"expires_in_ms,omitempty"` // 0 means never
 	Author      string `json:"author,omitempty"`
 	At          string `json:"at,omitempty"`       // RFC 3339, by the clock of the node that received the request
 	Revision    uint64 `json:"revision,omitempty"` // revision of the policy after the last change of this override
 
-	// Then is the target's next layer. From the top, the layers are actions, boosts, the trial, the contract, the plan and
-	// the plan that follows it.
+	// Then is the target's next layer. From the top, the layers are actions, boosts, the trial, the contract, the
+	// plan and the plan that follows it.
 	//
 	// A request with Plan and either TTL or Until can set Then to schedule the next plan in the same write. Then must
 	// have Plan, and may have StartsOn and Reason. The server ignores a Then with a Revision, because it was copied
@@ -100,8 +100,8 @@ func (o Override) ID() OverrideID {
 
 // OverrideID identifies a target's overrides or its ban. It has either a Key or a Network.
 //
-// In a removal, Kind or Action names the layer to remove, and the removal succeeds even if there is none. Without them, it
-// removes a temporary allow or deny on top, or else the target's only layer, and fails with [Conflict] if there are several.
+// In a removal, Kind or Action names the layer to remove, which need not exist. An unnamed removal takes a temporary
+// allow or deny on top, or else the target's only layer, and fails with [Conflict] if there are several.
 type OverrideID struct {
 	Key     string `json:"key,omitempty"`
 	Network string `json:"network,omitempty"`

@@ -148,8 +148,8 @@ func PlainLimits(limits []Limit) []Limit {
 	return limits
 }
 
-// MarshalJSON encodes the limit. It writes the zeros in Stated. Otherwise, it writes a Rate of 0 where that is meaningful
-// in a plan or a complete limit: if the limit has overage, or has only a name.
+// MarshalJSON encodes the limit. It writes the zeros in Stated. Otherwise, it writes a Rate of 0 where that is
+// meaningful in a plan or a complete limit: if the limit has overage, or has only a name.
 func (l Limit) MarshalJSON() ([]byte, error) {
 	type fields Limit
 	meansZero := l.Overage || l == (Limit{Name: l.Name})

@@ -2,7 +2,6 @@ package catalogfsm
 
 import (
 	"cmp"
-	"iter"
 	"slices"
 	"unique"
 
@@ -11,9 +10,9 @@ import (
 	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
-// A key's limits start from the narrowest of its targets that has a plan or a trial, or else from the policy. The changes
-// of that target and of each narrower one then apply, contract first. The narrowest target with more than boosts decides
-// between allow, deny and limits, except that a boost applies under a wider allow.
+// A key's limits start from the narrowest of its targets that has a plan or a trial, or else from the policy. The
+// changes of that target and of each narrower one then apply, contract first. The narrowest target with more than
+// boosts decides between allow, deny and limits, except that a boost applies under a wider allow.
 
 // basis is all that a key's limits depend on. Keys with the same basis share a limit set.
 type basis struct {
@@ -43,23 +42,27 @@ func (t *traits) addIf(condition bool, trait traits) {
 // changeList has contracts and boosts in the order in which they apply. The zero value is empty. Like [terms], equal
 // lists are the same value.
 type changeList struct {
-	first terms
-	rest  unique.Handle[changeList]
+	first, second terms // two, so that a contract and a boost need no lookup in package unique; second may be zero
+	rest          unique.Handle[changeList]
 }
 
 func (l changeList) withFirst(change terms) changeList {
-	if l == (changeList{}) {
-		return changeList{first: change}
+	if l.second == (terms{}) {
+		return changeList{change, l.first, l.rest}
 	}
-	return changeList{change, unique.Make(l)}
+	return changeList{first: change, rest: unique.Make(l)}
 }
 
-func (l changeList) all() iter.Seq[terms] {
-	return func(yield func(terms) bool) {
-		for l != (changeList{}) && yield(l.first) && l.rest != (unique.Handle[changeList]{}) {
-			l = l.rest.Value()
+func (l changeList) all() (list []terms) {
+	for _, t := range []terms{l.first, l.second} {
+		if t != (terms{}) {
+			list = append(list, t)
 		}
 	}
+	if l.rest == (unique.Handle[changeList]{}) {
+		return list
+	}
+	return append(list, l.rest.Value().all()...)
 }
 
 // reading is what the layers of a key's targets add up to.
@@ -75,17 +78,22 @@ type reading struct {
 	hasBase   bool // wider targets don't matter
 }
 
-// read returns the reading of a key as it will be after a time of day, or as it is now for 0.
-func (p *Policy) read(key string, until int64) (r reading) {
+// read returns the reading of a key.
+func (p *Policy) read(key string) reading { return p.readAfter(0, key, p.overrides.match(key)) }
+
+// readAfter returns the reading of a key as it will be after a time of day, or as it is now for 0. narrowest is the
+// key's [overrideTable.match].
+func (p *Policy) readAfter(until int64, key string, narrowest *override) (r reading) {
 	hasEnded := func(layer *override) bool { return layer.until != 0 && layer.until <= until }
-	for stack := range p.overrides.matching(key) {
+	add := func(stack *override) (isComplete bool) {
 		if until != 0 {
 			stack = stack.after(p.wholeDoc(), hasEnded)
 		}
 		p.addStack(&r, key, stack)
-		if r.hasBase {
-			break
-		}
+		return r.hasBase
+	}
+	if narrowest != nil && !add(narrowest) {
+		p.overrides.matchGroup(key, func(wider *override) bool { return wider != narrowest && add(wider) })
 	}
 	return r
 }
@@ -130,8 +138,8 @@ func (p *Policy) addStack(r *reading, key string, stack *override) {
 	}
 }
 
-// replacesTerms reports whether an action stands in for a plan, with the policy's limits. Before format 11, each permanent
-// one did. Now it does only if it has kept the billing day of the plan that it erased.
+// replacesTerms reports whether an action stands in for a plan, with the policy's limits. Before format 11, each
+// permanent one did. Now it does only if it has kept the billing day of the plan that it erased.
 func (p *Policy) replacesTerms(action *override) bool {
 	return action.expires == 0 && (!formats.Terms.In(p.format) || action.assignment().StartsOn != 0)
 }
@@ -148,15 +156,15 @@ func (p *Policy) names(layer *override, key string) bool {
 	return false
 }
 
-// limitsOf returns the limits of a basis, without what they inherit from the policy. Unless it is nil, step is called with
-// each of the basis's terms and the limits before and after them.
+// limitsOf returns the limits of a basis, without what they inherit from the policy. Unless it is nil, step is called
+// with each of the basis's terms and the limits before and after them.
 func (p *Policy) limitsOf(b basis, step func(t terms, before, after []api.Limit)) []api.Limit {
 	if step == nil {
 		step = func(terms, []api.Limit, []api.Limit) {}
 	}
 	limits := p.baseLimits(b.base, b.beneath)
 	step(b.base, p.Doc.Limits, limits)
-	for t := range b.changes.all() {
+	for _, t := range b.changes.all() {
 		change := t.expand()
 		var bound policy.Bound
 		if change.Kind == api.KindBoost {
@@ -183,8 +191,8 @@ func (b basis) day() int64 {
 
 // baseLimits returns the limits of a plan or a list, or the policy's for anything else.
 //
-// A list from before format 11 replaces the limits that the policy had then. It gets those that were added later, with the
-// numbers of the plan beneath it.
+// A list from before format 11 replaces the limits that the policy had then. It gets those that were added later, with
+// the numbers of the plan beneath it.
 func (p *Policy) baseLimits(base, beneath terms) []api.Limit {
 	doc := base.documentIfAny()
 	if doc.Plan != "" {

@@ -13,7 +13,8 @@ type exceptions struct {
 	overrides, bans *overrideTable // never nil
 
 	// oldNames has the names of the limits that the policy had when it reached format 11, unless it has removed them
-	// since. It is nil for other policies. Older lists of limits have left those out on purpose; see [Policy.baseLimits].
+	// since. It is nil for other policies. Older lists of limits have left those out on purpose; see
+	// [Policy.baseLimits].
 	oldNames []string
 }
 

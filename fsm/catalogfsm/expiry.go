@@ -99,11 +99,12 @@ func (cmd *Expire) apply(v *View, now uint64) *Result {
 	return &Result{Unchanged: !isChanged && len(v.tokens) == tokens}
 }
 
-// OverrideEndsBy reports whether one of a key's layers expires up to a cluster time. The name is as for [View.LimitSet].
+// OverrideEndsBy reports whether one of a key's layers expires up to a cluster time. The name is as for
+// [View.LimitSet].
 func (v *View) OverrideEndsBy(name, key string, at uint64) bool {
 	p := v.policyOrPart(name)
 	if p == nil {
 		return false
 	}
-	return hasExpired(p.read(key, 0).expires, at)
+	return hasExpired(p.read(key).expires, at)
 }

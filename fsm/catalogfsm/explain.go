@@ -6,6 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // Explain fills in what the catalog says about a key, except for its layers. now is its cluster time.
@@ -14,7 +15,7 @@ func (p *Policy) Explain(key string, now uint64, out *api.Explanation) {
 		out.Bans = append(out.Bans, ban.toAPI(now))
 		out.Ban = &out.Bans[0]
 	}
-	r := p.read(key, 0)
+	r := p.read(key)
 	isFirst := true
 	for stack := range p.overrides.matching(key) {
 		if isFirst {
@@ -42,7 +43,7 @@ func (p *Policy) ExplainLayers(key string, anonymous bool, now uint64, out *api.
 	inherited := func(limits []api.Limit) []api.Limit {
 		return policy.InheritedLimitsOf(&p.Doc, &api.Override{Limits: limits})
 	}
-	r := p.read(key, 0)
+	r := p.read(key)
 	var effects [][]api.Limit // of the base, and then of each change
 	limits := p.limitsOf(r.basis, func(_ terms, before, after []api.Limit) {
 		before = inherited(before)
@@ -88,8 +89,8 @@ func (p *Policy) Stacks(id api.OverrideID, now uint64) (stacks []*api.Override) 
 func (p *Policy) billingDay(id api.OverrideID) int64 {
 	var r reading
 	for stack := range p.overrides.covering(id) {
-		if id.Network != "" && stack.kind() != keyNetwork {
-			break
+		if id.Network != "" && stack.kind() != keyNetwork && !formats.Terms.In(p.format) {
+			break // see [overrideTable.billingDay]
 		}
 		if day := stack.billingDay(); day != 0 {
 			return day

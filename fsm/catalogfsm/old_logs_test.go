@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -146,6 +147,39 @@ func TestFinalizingKeepsTheLimitsAndAccessOfEveryKey(t *testing.T) {
 				l.apply(Command{Expire: &Expire{}})
 			}
 		}
+	}
+}
+
+func TestAnOlderListGetsOnlyTheLimitsThatAreAddedLater(t *testing.T) {
+	finalize := Command{SetFormat: &SetFormat{Format: 11, Secret: make([]byte, 16)}}
+	for how, upgrade := range map[string]func(*oldLog){
+		"finalized": func(l *oldLog) { l.apply(finalize) },
+		"restored": func(l *oldLog) {
+			backup := takeSnapshot(t, l.m)
+			l.m = newOldLog(t, 0).m
+			l.apply(finalize)
+			l.apply(Command{BeginRestore: &BeginRestore{}})
+			id := l.m.View().PendingRestoreID()
+			l.apply(Command{AddRestoreChunk: &AddRestoreChunk{ID: id, Data: backup}})
+			l.apply(Command{FinishRestore: &FinishRestore{ID: id, Replace: true}})
+		},
+	} {
+		l := newOldLog(t, 0)
+		doc := l.m.View().Policy("p").Doc
+		list := api.Override{Key: "k", Limits: []api.Limit{doc.Limits[1]}}
+		list.Limits[0].StartsOn = 17
+		l.apply(Command{PutOverride: &PutOverride{Policy: "p", Override: list}})
+		upgrade(l)
+		l.m = restart(t, l.m)
+
+		added := api.Limit{Name: "added", Algorithm: api.AlgorithmFixedWindow, Rate: 5, Per: api.Month}
+		doc.Limits = append(slices.Clone(doc.Limits), added)
+		l.apply(Command{PutPolicy: &PutPolicy{Policy: doc}})
+		var got []string
+		for _, limit := range l.m.View().Policy("p").LimitsFor("k").Limits {
+			got = append(got, fmt.Sprint(limit.Name, " from day ", limit.StartsOn))
+		}
+		testutil.Equal(t, "the limits once "+how, fmt.Sprint(got), "[m from day 17 added from day 17]")
 	}
 }
 

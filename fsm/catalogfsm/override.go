@@ -189,6 +189,13 @@ func (t terms) expand() storedTerms {
 	return s
 }
 
+func (t terms) countLimits() (count int) {
+	for t = t.first.Value().rest; t != (terms{}); t = t.first.Value().rest {
+		count++
+	}
+	return count
+}
+
 // document returns an override that has only these terms.
 func (t terms) document() api.Override {
 	s := t.expand()

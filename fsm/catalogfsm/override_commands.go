@@ -106,7 +106,7 @@ func (cmd *EditOverrides) check() error {
 }
 
 func (cmd *EditOverrides) ids() []api.OverrideID {
-	var ids []api.OverrideID
+	ids := make([]api.OverrideID, 0, len(cmd.Delete)+len(cmd.Put))
 	for _, id := range cmd.Delete {
 		ids = append(ids, id.Target())
 	}
@@ -180,7 +180,7 @@ func (e *overrideEdit) remove(p *Policy, id api.OverrideID, liftsAllBans bool, r
 	}
 	rest, found := old.then, true
 	if p.hasTerms(id) {
-		rest, found, problem = p.remove(id, revision)
+		rest, found, problem = p.remove(old, id, revision)
 	} else if liftsAllBans {
 		rest = nil
 	}
@@ -193,7 +193,8 @@ func (e *overrideEdit) remove(p *Policy, id api.OverrideID, liftsAllBans bool, r
 	return problem
 }
 
-func (e *overrideEdit) put(p *Policy, doc api.Override, expires, now uint64, counts *api.OverrideEditResult) *api.Problem {
+func (e *overrideEdit) put(p *Policy, doc api.Override, expires, now uint64,
+	counts *api.OverrideEditResult) *api.Problem {
 	if problem := policy.CheckOverrideFits(&p.Doc, &doc, p.format); problem != nil {
 		return problem
 	}
@@ -202,7 +203,7 @@ func (e *overrideEdit) put(p *Policy, doc api.Override, expires, now uint64, cou
 	var lost []api.Override
 	if p.hasTerms(doc.ID()) {
 		var problem *api.Problem
-		if next, problem = p.put(doc, expires); problem != nil || old.isSameStack(next) {
+		if next, problem = p.put(old, doc, expires); problem != nil || old.isSameStack(next) {
 			return problem
 		}
 		lost = old.endedBy(next, now)

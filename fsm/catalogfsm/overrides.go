@@ -54,12 +54,24 @@ func (t *overrideTable) count() int { return t.all.len() }
 // match returns the override that applies to key, or nil.
 func (t *overrideTable) match(key string) *override { return t.matchIf(key, nil) }
 
-// matchIf is like match, but skips the overrides that accepts rejects, unless that is nil. It tries the narrowest first.
+// matchIf is like match, but skips the overrides that accepts rejects, unless that is nil. It tries the narrowest
+// first.
 func (t *overrideTable) matchIf(key string, accepts func(*override) bool) *override {
-	fits := func(o *override) bool { return o != nil && (accepts == nil || accepts(o)) }
-	if o := t.keys.get(key); fits(o) {
+	if o := t.keys.get(key); o.isAcceptedBy(accepts) {
 		return o
 	}
+	if len(t.prefixLengths) == 0 && t.networks.isEmpty() {
+		return nil
+	}
+	return t.matchGroup(key, accepts)
+}
+
+func (o *override) isAcceptedBy(accepts func(*override) bool) bool {
+	return o != nil && (accepts == nil || accepts(o))
+}
+
+// matchGroup is like matchIf, but only for patterns and networks.
+func (t *overrideTable) matchGroup(key string, accepts func(*override) bool) *override {
 	triedNetworks := t.networks.isEmpty()
 	for _, l := range t.prefixLengths {
 		if l.bytes > len(key) {
@@ -71,7 +83,7 @@ func (t *overrideTable) matchIf(key string, accepts func(*override) bool) *overr
 				return o
 			}
 		}
-		if o := t.patterns.get(key[:l.bytes]); fits(o) {
+		if o := t.patterns.get(key[:l.bytes]); o.isAcceptedBy(accepts) {
 			return o
 		}
 	}

@@ -40,16 +40,18 @@ var noPolicy = &Policy{exceptions: noExceptions}
 
 // LimitsFor returns the limits of a key that has an override or a ban, and otherwise nil.
 func (p *Policy) LimitsFor(key string) *policy.Set {
-	now := p.read(key, 0)
-	if p.bans.count() > 0 && p.bans.match(key) != nil {
-		now.action = api.ActionDeny
-	}
-	if now.action == "" && now.basis == (basis{}) {
+	narrowest := p.overrides.match(key)
+	isBanned := p.bans.count() > 0 && p.bans.match(key) != nil
+	if narrowest == nil && !isBanned {
 		return nil
+	}
+	now := p.readAfter(0, key, narrowest)
+	if isBanned {
+		now.action = api.ActionDeny
 	}
 	k := setKey{action: slices.Index(setActions, now.action), basis: now.basis}
 	if now.action == "" && now.until != 0 {
-		if next := p.read(key, now.until); next.action == "" {
+		if next := p.readAfter(now.until, key, narrowest); next.action == "" {
 			k.until, k.next = now.until, next.basis
 		}
 	}

@@ -1,20 +1,18 @@
 package catalogfsm
 
 import (
-	"cmp"
-	"slices"
-
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
-// Each key, pattern or network has a stack of layers, linked through [override.then]. stack_edits.go has the rules by which
-// writes and removals change it, and basis.go those by which it gives a key its limits. layers.go has the rules for bans,
-// and for all writes before format 11.
+// Each key, pattern or network has a stack of layers, linked through [override.then]. stack_edits.go has the rules by
+// which writes and removals change it, and basis.go those by which it gives a key its limits. layers.go has the rules
+// for bans, and for all writes before format 11.
 //
-// An older stack is never rewritten. It may have a list, which replaces all limits instead of changing some. A permanent
-// list takes the place of the plan, and a temporary one that of the trial. To users, they are a contract and a boost.
+// An older stack is never rewritten. It may have a list, which replaces all limits instead of changing some. A
+// permanent list takes the place of the plan, and a temporary one that of the trial. To users, they are a contract and
+// a boost.
 
 // rank is the place of a layer in its stack, from the top.
 type rank int
@@ -41,8 +39,8 @@ func (o *override) rank() rank {
 	return trialRank
 }
 
-// wasWrittenWithThen tells an older plan with a successor from an older trial above a plan. If an action has covered the
-// former, its revision has changed, and it counts as a trial, which later writes replace as they did before.
+// wasWrittenWithThen tells an older plan with a successor from an older trial above a plan. If an action has covered
+// the former, its revision has changed, and it counts as a trial, which later writes replace as they did before.
 func (o *override) wasWrittenWithThen() bool {
 	return o.isSubscription && o.then != nil && (o.until == 0 || o.then.revision == o.revision)
 }
@@ -63,15 +61,15 @@ func (o *override) layerKind() string {
 	return api.KindBoost
 }
 
-// withKinds returns a stack in which each temporary plan states its kind, if the format can store that. Edits change
-// revisions, from which [override.wasWrittenWithThen] infers it. o may be nil.
+// withKinds returns a copy of a stack in which each temporary plan states its kind, or o in an older format. Edits
+// change revisions, from which [override.wasWrittenWithThen] infers it. o may be nil.
 func (o *override) withKinds(format uint8) *override {
 	if o == nil || !formats.Terms.In(format) {
 		return o
 	}
 	next := *o
 	next.then = o.then.withKinds(format)
-	if o.expires != 0 && o.assignment().Plan != "" {
+	if l := o.terms.label(); o.expires != 0 && l.Plan != "" && l.kind == "" {
 		stored := o.terms.expand()
 		stored.Kind = o.layerKind()
 		next.terms = stored.intern()
@@ -104,8 +102,8 @@ func (o *override) find(matches func(*override) bool) *override {
 	return nil
 }
 
-// after returns what is left of a stack of the policy p when some layers end. The contract ends with its plan, unless the
-// successor is the same plan and isn't empty.
+// after returns what is left of a stack of the policy p when some layers end. The contract ends with its plan, unless
+// the successor is the same plan and isn't empty.
 func (o *override) after(p *api.Policy, hasEnded func(*override) bool) *override {
 	endsContract := false
 	if o.find(func(layer *override) bool { return layer.rank() == contractRank }) != nil {
@@ -118,22 +116,6 @@ func (o *override) after(p *api.Policy, hasEnded func(*override) bool) *override
 	return o.only(func(layer *override) bool {
 		return !hasEnded(layer) && !(endsContract && layer.rank() == contractRank)
 	})
-}
-
-// stackOf links layers in the order of their ranks, or returns nil if there are none. Its top gets the revision, because
-// conditional edits look only at that.
-func stackOf(layers []*override, revision uint64) (top *override) {
-	layers = slices.Clone(layers)
-	slices.SortStableFunc(layers, func(a, b *override) int { return cmp.Compare(a.rank(), b.rank()) })
-	for _, layer := range slices.Backward(layers) {
-		linked := *layer
-		linked.then = top
-		top = &linked
-	}
-	if top != nil {
-		top.revision = revision
-	}
-	return top
 }
 
 // isSameStack reports whether two stacks differ at most in who wrote them, and when. Either may be nil.

@@ -26,11 +26,35 @@ import (
 type draft struct {
 	policy *Policy
 	id     api.OverrideID
-	layers []*override // their links don't count
+	layers []*override // copies, which it may change; their links don't count
 }
 
-func (p *Policy) draftOf(id api.OverrideID) *draft {
-	return &draft{p, id, slices.Collect(p.overrides.get(id).withKinds(p.format).layers())}
+// draftOf returns a draft of a target's stack, which may be nil.
+func (p *Policy) draftOf(id api.OverrideID, stack *override) draft {
+	d := draft{policy: p, id: id}
+	for layer := stack.withKinds(p.format); layer != nil; layer = layer.then {
+		d.layers = append(d.layers, layer)
+	}
+	return d
+}
+
+// link links the layers in the order of their ranks, and returns the top, or nil if there are none.
+func (d *draft) link() (top *override) {
+	slices.SortStableFunc(d.layers, func(a, b *override) int { return cmp.Compare(a.rank(), b.rank()) })
+	for _, layer := range slices.Backward(d.layers) {
+		layer.then = top
+		top = layer
+	}
+	return top
+}
+
+// finish returns the stack, or nil. Its top gets the revision, because conditional edits look only at that.
+func (d *draft) finish(revision uint64) *override {
+	top := d.link()
+	if top != nil {
+		top.revision = revision
+	}
+	return top
 }
 
 func (d *draft) drop(matches func(*override) bool) { d.layers = slices.DeleteFunc(d.layers, matches) }
@@ -51,7 +75,7 @@ func (d *draft) first(r rank) *override {
 func (d *draft) countLimits(r rank) (count int) {
 	for _, layer := range d.layers {
 		if layer.rank() == r {
-			count += len(layer.terms.expand().Limits)
+			count += layer.terms.countLimits()
 		}
 	}
 	return count
@@ -66,7 +90,7 @@ func (d *draft) add(doc api.Override, expires uint64, t storedTerms) *override {
 
 // editLimits replaces the limits of each layer with a rank by what edit returns for them, and drops the empty layers.
 func (d *draft) editLimits(r rank, edit func(api.Limit) (_ api.Limit, stays bool)) {
-	for i, layer := range d.layers {
+	for _, layer := range d.layers {
 		if layer.rank() != r {
 			continue
 		}
@@ -74,22 +98,24 @@ func (d *draft) editLimits(r rank, edit func(api.Limit) (_ api.Limit, stays bool
 		next := old
 		next.Limits, next.Cuts = nil, nil
 		for n, l := range old.Limits {
-			if l, stays := edit(l); stays {
+			l, stays := edit(l)
+			if stays {
 				next.Limits = append(next.Limits, l)
-				next.Cuts = append(next.Cuts, old.Cuts[min(n, len(old.Cuts)):min(n+1, len(old.Cuts))]...)
+			}
+			if stays && r == boostRank {
+				next.Cuts = append(next.Cuts, old.Cuts[n])
 			}
 		}
-		d.layers[i] = new(*layer)
-		d.layers[i].terms = next.intern()
+		layer.terms = next.intern()
 	}
-	d.drop(func(layer *override) bool { return layer.rank() == r && layer.terms.expand().Limits == nil })
+	d.drop(func(layer *override) bool { return layer.rank() == r && layer.terms.countLimits() == 0 })
 }
 
 func isFromFile(layer *override) bool { return layer.assignment().FromFile && layer.expires == 0 }
 
-// put returns the stack that a write of doc leaves. doc has its author and its revision.
-func (p *Policy) put(doc api.Override, expires uint64) (*override, *api.Problem) {
-	d := p.draftOf(doc.ID())
+// put returns what a write of doc makes of the stack old, which may be nil. doc has its author and its revision.
+func (p *Policy) put(old *override, doc api.Override, expires uint64) (*override, *api.Problem) {
+	d := p.draftOf(doc.ID(), old)
 	doc.FromFile = doc.FromFile && expires == 0
 	if doc.FromFile {
 		d.drop(isFromFile)
@@ -108,11 +134,11 @@ func (p *Policy) put(doc api.Override, expires uint64) (*override, *api.Problem)
 		return nil, api.NewProblem(api.InvalidPolicy, "the contract or the boosts of %.140q would change more than %d "+
 			"limits; remove them first", d.id, policy.MaxLimits)
 	}
-	return stackOf(d.layers, doc.Revision), nil
+	return d.finish(doc.Revision), nil
 }
 
-// putAction replaces all other actions if the new one is permanent, and otherwise only a temporary one of its own sort. A
-// file's action leaves the temporary ones on top.
+// putAction replaces all other actions if the new one is permanent, and otherwise only a temporary one of its own sort.
+// A file's action leaves the temporary ones on top.
 func (d *draft) putAction(doc api.Override, expires uint64) {
 	if expires == 0 { // an older action may hold the billing day of the plan that it erased
 		for layer := range d.policy.overrides.get(d.id).layers() {
@@ -137,7 +163,8 @@ func (d *draft) putAction(doc api.Override, expires uint64) {
 }
 
 func (d *draft) putPlan(doc api.Override, expires uint64) {
-	p, namesDay := d.policy, doc.StartsOn != 0
+	p := d.policy
+	namesDay := doc.StartsOn != 0 || doc.Then != nil && doc.Then.StartsOn != 0
 	keepBillingDay(&doc, p.billingDay(d.id))
 	isTrial := expires != 0 && doc.Then == nil
 	switch isEmpty := len(p.Doc.Plans[doc.Plan]) == 0; {
@@ -152,7 +179,7 @@ func (d *draft) putPlan(doc api.Override, expires uint64) {
 	default:
 		d.dropRanks(actionRank, trialRank, contractRank, planRank)
 	}
-	if !isTrial && (namesDay || doc.Then != nil && doc.Then.StartsOn != 0) { // or the contract's day would hide the new one
+	if !isTrial && namesDay { // or the contract's day would hide the new one
 		d.editLimits(contractRank, func(l api.Limit) (api.Limit, bool) {
 			l.StartsOn = 0
 			return l, l != api.Limit{Name: l.Name}
@@ -208,7 +235,7 @@ func (d *draft) putBoost(doc api.Override, expires uint64) {
 		return l, !slices.ContainsFunc(doc.Limits, isNamed(l.Name))
 	})
 	var r reading
-	d.policy.addStack(&r, "", stackOf(d.layers, 0))
+	d.policy.addStack(&r, "", d.link())
 	for wider := range d.policy.overrides.covering(d.id) {
 		if !r.hasBase && wider.sortKey != sortKeyOf(d.id) {
 			d.policy.addStack(&r, "", wider)
@@ -230,12 +257,11 @@ func (d *draft) putBoost(doc api.Override, expires uint64) {
 	d.add(doc, expires, t)
 }
 
-// remove returns the stack that a removal leaves, and whether it has found anything.
-func (p *Policy) remove(id api.OverrideID, revision uint64) (rest *override, found bool, _ *api.Problem) {
-	d := p.draftOf(id.Target())
+// remove returns what a removal leaves of the stack old, and whether it has found anything.
+func (p *Policy) remove(old *override, id api.OverrideID, revision uint64) (_ *override, found bool, _ *api.Problem) {
+	d := p.draftOf(id.Target(), old)
 	before := len(d.layers)
 	switch {
-	case before == 0:
 	case id.Kind == api.KindPlan:
 		d.layers = nil
 	case id.Kind == api.KindFile:
@@ -247,12 +273,13 @@ func (p *Policy) remove(id api.OverrideID, revision uint64) (rest *override, fou
 	case d.layers[0].isTemporaryAction():
 		d.layers = d.layers[1:]
 	case len(d.items()) > 1:
-		return nil, false, api.NewProblem(api.Conflict, "nothing was removed, because %.140q has %s; name what to remove "+
-			"with kind or action (--kind, --action). The kind plan removes all of them", d.id, describe.And(d.items()))
+		return nil, false, api.NewProblem(api.Conflict, "nothing was removed, because %.140q has %s; "+
+			"name what to remove with kind or action (--kind, --action). The kind plan removes all of them",
+			d.id, describe.And(d.items()))
 	default:
 		d.layers = nil
 	}
-	return stackOf(d.layers, revision), len(d.layers) < before, nil
+	return d.finish(revision), len(d.layers) < before, nil
 }
 
 // items describes what an unnamed removal could mean. All boosts count as one.
@@ -274,8 +301,8 @@ func (d *draft) items() (list []string) {
 	return list
 }
 
-// endedBy returns what the next stack of its target has lost of o. Of a contract or a boost, that is only the limits whose
-// values it no longer has. o may be nil.
+// endedBy returns what the next stack of its target has lost of o. Of a contract or a boost, that is only the limits
+// whose values it no longer has. o may be nil.
 func (o *override) endedBy(next *override, now uint64) (lost []api.Override) {
 	for old := range o.layers() {
 		doc := old.toAPI(now)

@@ -195,8 +195,8 @@ func AsBoost(cuts []Numbers) Bound {
 	}
 }
 
-// UnderTrial returns the bound of a contract during a trial. usual has the limits of the plan beneath the trial. What the
-// contract raises above those yields to a higher trial.
+// UnderTrial returns the bound of a contract during a trial. usual has the limits of the plan beneath the trial. What
+// the contract raises above those yields to a higher trial.
 func UnderTrial(usual, changes []api.Limit) Bound {
 	return func(change int, number Numbers, before, after int64) bool {
 		i := indexOf(usual, changes[change].Name)

@@ -91,6 +91,9 @@ func BillingDay(o *api.Override) int64 {
 // UntilOf returns the time of day at which an override in a command ends, or 0. There, its until has nanoseconds since 1970, because a
 // state machine knows no time zones.
 func UntilOf(o *api.Override) int64 {
+	if o.Until == "" { // the error of ParseInt would be a large part of each write's allocations
+		return 0
+	}
 	wall, _ := strconv.ParseInt(o.Until, 10, 64)
 	return wall
 }

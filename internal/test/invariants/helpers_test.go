@@ -167,7 +167,8 @@ func (a account) override(fields ...any) {
 // beforeFinalizing returns the same account in a new store of format 10.
 func (a account) beforeFinalizing() account { return newStore(a.t, 10).account(a.Policy, a.Key) }
 
-// putList stores a list that replaces all limits of the key, as versions up to 0.16.0 did. Such lists outlive format 10.
+// putList stores a list that replaces all limits of the key, as versions up to 0.16.0 did. Such lists outlive format
+// 10.
 func (a account) putList(list []object) {
 	a.t.Helper()
 	parsed, errs := policydoc.Parse([]byte(asJSON(limits(withKeep(list)...))), a.Policy)

@@ -48,7 +48,7 @@ func TestTheInvariantsHold(t *testing.T) {
 	first := testutil.Seed(t)
 	for seed := first; seed < first+*seeds; seed++ {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			format := [...]uint8{header.Newest, 10}[seed%2] // only format 10 can write lists that drop or rename a limit
+			format := [...]uint8{header.Newest, 10}[seed%2] // only format 10 can write whole lists
 			for invariant, violation := range violations(t, format, seed, twins) {
 				t.Errorf("with TEST_SEED=%d, this law is broken: %s\n%s", seed, invariant, violation)
 			}

@@ -206,12 +206,9 @@ func boosted(before, boost int64, isCut bool) int64 {
 	return max(before, boost)
 }
 
-// day returns the billing day that a new plan of a target keeps. A network keeps only that of another network.
+// day returns the billing day that a new plan of a target keeps.
 func (m *termsModel) day(target string) int64 {
 	for _, l := range m.chain(target) {
-		if isNetwork(target) && l == m.targets["*"] {
-			break
-		}
 		if day := cmp.Or(l.contract["quota"].day, l.trial.day, l.plan.day); day != 0 {
 			return day
 		}
@@ -252,7 +249,7 @@ func (m *termsModel) putTrial(target, plan string, end int) {
 func (l *layers) putContract(name string, a amendment) {
 	old := l.contract[name]
 	if a.rate != nil && old.rate != nil && old.burst != nil && *old.burst == *old.rate {
-		old.burst = nil // it was the default
+		old.burst = a.rate // a burst that equals its rate follows it
 	}
 	if a.rate != nil && *a.rate == 0 {
 		old.burst = nil

@@ -126,8 +126,8 @@ func (h *lifecycle) write(target string, doc object) {
 	}
 }
 
-// editModel changes or adds a limit. No change has a number in the range of these, because whether a boost is a raise or
-// a cut depends on the limits at the time of its write.
+// editModel changes or adds a limit. No change has a number in the range of these, because whether a boost is a raise
+// or a cut depends on the limits at the time of its write.
 func (h *lifecycle) editModel() {
 	rate := choose[int64](h, 100, 120, 150)
 	h.model.own["second"] = numbers{rate: rate, burst: rate}
