@@ -215,6 +215,6 @@ class UsageList:
     total: int
     """The number of matching rows, including those beyond `limit`."""
     incomplete: tuple[str, ...] = ()
-    """Why a key's rows may be missing or too low. With `ended_after` or `ended_by`, the call fails instead."""
+    """Why a key's rows may be missing or too low. With `ended_after` or `ended_by`, an outage is an error instead."""
     ended_by: datetime | None = None
     """The cutoff time of this listing. Only set with `ended_after` or `ended_by`."""
