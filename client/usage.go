@@ -63,15 +63,15 @@ func downloadJSON[T any](ctx context.Context, c *Client, path string, query url.
 // UsageCSV is like [Client.Usage], but writes CSV to w. Without q.Limit, it writes all rows, in any order.
 //
 // If it fails, w may hold some of the rows. They look like a whole file, so discard them. The exception is an
-// [*IncompleteError]: w then holds all rows of the available shards.
+// [*IncompleteError]: w then holds all rows that are available.
 func (c *Client) UsageCSV(ctx context.Context, q api.UsageQuery, w io.Writer) error {
 	_, err := c.ExportUsage(ctx, q, w)
 	return err
 }
 
 // ExportUsage is like [Client.UsageCSV], but also returns [api.UsageList.EndedBy]. A recurring export can pass that
-// time as its next q.EndedAfter to receive each row once. The time is zero after an error, or if q sets
-// neither EndedAfter nor EndedBy.
+// time as its next q.EndedAfter to receive each row once. The time is zero if q sets neither EndedAfter nor EndedBy,
+// and after any error but an [*IncompleteError], which only says that tokens of q.Key may have counted as overflow.
 func (c *Client) ExportUsage(ctx context.Context, q api.UsageQuery, w io.Writer) (endedBy time.Time, err error) {
 	c.flushTag(ctx, q.Policy, cmp.Or(api.Tag(q.Key), q.Tag))
 	err = c.downloadList(ctx, "/v1/usage", usageParameters(q), api.MediaCSV, func(r *transport.Download) (bool, error) {
@@ -82,10 +82,11 @@ func (c *Client) ExportUsage(ctx context.Context, q api.UsageQuery, w io.Writer)
 		}
 		return true, err
 	})
-	if err != nil { // the next export must not skip the missing rows
+	// The next export must not skip rows that failed. Overflow is permanent, so repeating an export wouldn't help.
+	if _, isIncomplete := errors.AsType[*IncompleteError](err); err != nil && !isIncomplete {
 		return time.Time{}, err
 	}
-	return endedBy, nil
+	return endedBy, err
 }
 
 // IncompleteError means that [Client.UsageCSV] has written its rows, but some may be missing or too low.

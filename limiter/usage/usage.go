@@ -55,8 +55,10 @@ func (r *Reporter) Each(ctx context.Context, q api.UsageQuery, begin func(api.Us
 	if f.span != nil {
 		head.EndedBy = new(time.Unix(0, f.span.by).In(f.zone))
 	}
-	begin(head)
-	l := listing{filter: f, visit: visit, held: map[rowID]fsm.Usage{}}
+	if q.Key == "" {
+		begin(head)
+	}
+	l := listing{filter: f, visit: visit, held: map[rowID]fsm.Usage{}, firstEnds: map[string]int64{}}
 	passes := []func(*fsm.Usage) error{l.visitOrHold}
 	if pooledRows && otherRows {
 		passes = []func(*fsm.Usage) error{l.holdStray, l.visitOrHold}
@@ -76,8 +78,17 @@ func (r *Reporter) Each(ctx context.Context, q api.UsageQuery, begin func(api.Us
 			return err
 		}
 	}
+	if q.Key != "" { // all of its rows are held, because the head depends on them
+		if l.dropOverflow() {
+			head.Incomplete = append(slices.Clip(head.Incomplete), overflowGap)
+		}
+		begin(head)
+	}
 	return cmp.Or(f.checkFound(), l.visitHeld())
 }
+
+const overflowGap = "The policy had no room for some keys, so tokens of this key may be in the shared row " +
+	api.OverflowKey + ", which only a listing without a key shows."
 
 // open begins a scan once all its shards have reached the end of q's span, if it has one.
 func (r *Reporter) open(ctx context.Context, q api.UsageQuery, key string) (scan fsm.UsageScan, f *filter, err error) {
@@ -135,6 +146,8 @@ type listing struct {
 	held          map[rowID]fsm.Usage
 	straysAreHeld bool
 
+	firstEnds map[string]int64 // of the query's key: for each limit, the end of its earliest row in any window
+
 	row        api.Usage
 	start, end time.Time
 }
@@ -142,7 +155,9 @@ type listing struct {
 func (l *listing) read(ctx context.Context, scan fsm.UsageScan, q fsm.UsageQuery, each func(*fsm.Usage) error) error {
 	return scan.Read(ctx, q, func(rows []fsm.Usage) error {
 		for i := range rows {
-			if u := &rows[i]; l.filter.matches(u) {
+			u := &rows[i]
+			l.noteEnd(u)
+			if l.filter.matches(u) {
 				if err := each(u); err != nil {
 					return err
 				}
@@ -150,6 +165,32 @@ func (l *listing) read(ctx context.Context, scan fsm.UsageScan, q fsm.UsageQuery
 		}
 		return nil
 	})
+}
+
+func (l *listing) noteEnd(u *fsm.Usage) {
+	if u.Key == "" || u.Key != l.filter.Key || u.End == 0 {
+		return
+	}
+	if end, ok := l.firstEnds[u.LimitName]; !ok || u.End < end {
+		l.firstEnds[u.LimitName] = u.End
+	}
+}
+
+// dropOverflow removes the overflow rows, which have the usage of other keys, from a listing for one key. It reports
+// whether they may also have tokens of that key. They can't if the key had a row before their window began, because a
+// key with a row is always recorded under its own name.
+func (l *listing) dropOverflow() (mayHaveKey bool) {
+	for id, u := range l.held {
+		if u.Key != "" {
+			continue
+		}
+		delete(l.held, id)
+		end, hasRow := l.firstEnds[u.LimitName]
+		wasKnown := hasRow && end <= u.Start
+		hasTokens := u.Used > 0 || u.Unconfirmed > 0
+		mayHaveKey = mayHaveKey || hasTokens && !wasKnown
+	}
+	return mayHaveKey
 }
 
 // rowID identifies a row of a listing.
@@ -171,7 +212,7 @@ func (l *listing) visitOrHold(u *fsm.Usage) error {
 	if u.Stray && u.Key != "" && l.straysAreHeld {
 		return nil
 	}
-	if _, isHeld := l.held[idOf(u)]; isHeld || u.Key == "" {
+	if _, isHeld := l.held[idOf(u)]; isHeld || u.Key == "" || l.filter.Key != "" {
 		l.hold(*u)
 		return nil
 	}

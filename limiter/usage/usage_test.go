@@ -2,6 +2,7 @@ package usage_test
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
@@ -230,11 +232,65 @@ func TestOverflowIsReported(t *testing.T) {
 			s.take(fmt.Sprint("k", i), 3)
 		}
 		s.want("", "(overflow) m 27/0 Jan1-Feb1, k0 m 3/100 Jan1-Feb1")
-		s.want("key=k5&above=99%25", "(overflow) m 27/0 Jan1-Feb1")
+		s.want("prefix=k5&above=99%25", "(overflow) m 27/0 Jan1-Feb1")
 		text := s.must("POST", "/v1/usage", `{"policy":"plan","usage":[{"key":"k0","used":1},{"key":"new","used":1}]}`)
 		if !strings.Contains(text, `"imported":1,"errors":[{"index":1`) || !strings.Contains(text, "no room") {
 			t.Errorf("the import returned %s", text)
 		}
+	}
+}
+
+func TestAListingForOneKeyHasOnlyThatKey(t *testing.T) {
+	s := newStore(t, "max_keys: 1\npool: [{rate: 1000, per: 1s}]\nplans: {pro: []}\n"+monthly)
+	check := func(q api.UsageQuery, rows int, isComplete bool) {
+		t.Helper()
+		q.Policy = "plan"
+		list, err := s.Client().Usage(t.Context(), q)
+		testutil.Must(t, err)
+		testutil.Equal(t, "the rows of "+q.Key, list.Total, rows)
+		testutil.Equal(t, "whether they are complete", list.Incomplete == nil, isComplete)
+
+		var csv strings.Builder
+		endedBy, err := s.Client().ExportUsage(t.Context(), q, &csv)
+		_, isIncomplete := errors.AsType[*client.IncompleteError](err)
+		testutil.Equal(t, "the CSV rows of "+q.Key, strings.Count(csv.String(), "\n")-1, rows)
+		testutil.Equal(t, "whether they are complete", !isIncomplete, isComplete)
+		testutil.Equal(t, "whether an export can continue", !endedBy.IsZero(), q.EndedAfter != "")
+	}
+	testutil.Must(t, s.Client().SetTagPlan(t.Context(), "plan", "acme", "pro", 0))
+	s.take("first", 3)
+	check(api.UsageQuery{Key: "first"}, 1, true)
+	s.take("stranger", 5)
+	s.take("{acme}", 7)
+	s.want("key={acme}", "{acme} m 7/100 Jan1-Feb1")
+	check(api.UsageQuery{Key: "stranger"}, 0, false)
+	check(api.UsageQuery{Key: "{acme}"}, 1, false) // it may have had no plan earlier in the month
+
+	s.Advance(31 * day)
+	for _, key := range []string{"{acme}", "first", "second", "third"} {
+		s.take(key, 1)
+	}
+	s.want("prefix=none", "(overflow) m 2/0 Feb1-Mar1")
+	check(api.UsageQuery{Key: "{acme}"}, 1, true)
+	check(api.UsageQuery{Key: "third"}, 0, false)
+	check(api.UsageQuery{Key: "{acme}", EndedAfter: "2026-01-01"}, 1, false)
+}
+
+func TestAPatternIsNotCreditedLikeAKey(t *testing.T) {
+	s := newStore(t, strings.Replace(monthly, "keep: 2", "keep: 2, credits: true", 1))
+	const advice = "use the key {acme} (--tag acme)"
+	for _, tt := range []struct{ path, fields, want string }{
+		{"/v1/credits", `"key":"{acme}*","id":"a","amount":5`, advice},
+		{"/v1/credits", `"key":"vip:*","id":"a","amount":5`, "name one key"},
+		{"/v1/credits", `"key":"{acme}","id":"a","amount":5`, `"balance":5`},
+		{"/v1/credits/void", `"key":"{acme}*","id":"a"`, `"not-found"`},
+		{"/v1/usage", `"usage":[{"key":"{acme}*","used":5}],"dry_run":true`, "use the key {acme}"},
+		{"/v1/usage", `"usage":[{"key":"{acme}*","used":0},{"key":"chosen*","used":5}]`, `"imported":2`},
+		{"/v1/pause", `"key":"{acme}*","duration":"1s"`, "use the key {acme}"},
+		{"/v1/reset", `"key":"{acme}*"`, `"reset":true`},
+	} {
+		_, text := s.call("POST", tt.path, `{"policy":"plan",`+tt.fields+`}`)
+		testutil.Contains(t, tt.path+" with "+tt.fields, text, tt.want)
 	}
 }
 
