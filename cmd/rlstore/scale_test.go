@@ -100,7 +100,7 @@ func TestALongImportStillChecksEveryRow(t *testing.T) {
 	r := newMeteredRepo(t, "{name: api, limits: [{name: a, algorithm: fixed_window, rate: 1, per: month, keep: 2}], "+
 		"plans: {pro: [{name: a, rate: 9}]}}", nil)
 	const set = "policy override set api -f -"
-	r.run(cli.ExitOK, set, "[{key: 'x*', action: ban}, {key: z, plan: pro, ttl: 1h}]")
+	r.run(cli.ExitOK, set, "[{key: 'x*', action: ban}, {key: z, action: deny, ttl: 1h}]")
 	routine := numbered("- {key: k%d, plan: pro}\n", 100)
 	_, messages := r.run(cli.ExitFailed, set, routine+"- {key: y, limits: [{rate: 5, per: 1s}]}")
 	testutil.Equal(t, "writes before the refusal: "+messages, r.writes.Load(), 0)

@@ -59,7 +59,6 @@ func layerOfEntry(stack, entry *api.Override) *api.Override {
 // fileEntries compares the entries of a file with stored layers.
 type fileEntries struct {
 	*policydoc.Doc
-	AsWritten map[api.OverrideID][]api.Limit
 	hasLayers bool // the cluster is finalized; until then, a write replaces a whole stack, and a removal takes its top
 
 	stored   []api.Override                              // see [storedForFile]
@@ -135,12 +134,17 @@ func (f fileEntries) isInFormat10(layer, entry *api.Override) bool {
 	if !policy.IsList(layer.Limits) || f.hasLayers && wouldChange(parts, p, layer, entry) {
 		return false
 	}
-	// Older nodes store only the limits that the entry names.
+	// Older nodes store only the limits that the entry names, and fill in nothing but credits.
 	isAlone := func(l, change api.Limit) bool {
 		alone, _ := policy.Changed(api.Limit{Credits: l.Credits}, change)
 		return alone == l
 	}
 	if slices.EqualFunc(layer.Limits, entry.Limits, isAlone) {
+		return true
+	}
+	current := parts[0].Limits
+	isWhole := overrides.IsWholeList(p, entry, nil, current)
+	if isWhole && slices.Equal(layer.Limits, overrides.WholeList(p, entry, current)) {
 		return true
 	}
 	// A merge starts from the wider targets as they were before the same apply, so they may be missing from it.

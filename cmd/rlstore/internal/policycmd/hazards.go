@@ -143,6 +143,13 @@ func checkOverrides(ctx context.Context, c *client.Client, doc *api.Policy, form
 			}
 			return overrides.Covering(explained[id], id)
 		}
+		remote.Limits = func(part *api.Policy, id api.OverrideID) []api.Limit {
+			stacks := remote.Covering(id)
+			if terms := explained[id].Terms; terms != nil && part.Name == doc.Name {
+				return terms
+			}
+			return overrides.Shape(doc, part, stacks)
+		}
 	}
 	refusal := hazards.Refusal(hazards.OfOverrides(remote.Stored, list, nil), force)
 	if force && remote.err != nil { // the node still rejects what is invalid

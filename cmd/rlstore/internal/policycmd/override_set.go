@@ -111,7 +111,8 @@ no caller would match the key, a deny would hide the boost, or a ban covers an e
 func (o *overrideSetOptions) isTemporary() bool { return o.ttl != "" || o.until != "" }
 
 // overrides reads the overrides from the file or from the command line.
-func (o *overrideSetOptions) overrides(a *cli.App, args []string, parser policydoc.OverridesOf) (*packedList, error) {
+func (o *overrideSetOptions) overrides(a *cli.App, args []string,
+	parser policydoc.WriteParser) (*packedList, error) {
 	if o.files = policyfiles.Distinct(o.files); o.files == nil {
 		return packed(o.fromFlags(args, parser))
 	}
@@ -123,9 +124,9 @@ func (o *overrideSetOptions) overrides(a *cli.App, args []string, parser policyd
 		return nil, cli.Usagef("-f can't be combined with KEY, --network, --limit, --ttl or --until; put them in the file")
 	}
 	if o.action != "" {
-		return packed(o.fromNetworks(a, parser))
+		return packed(o.fromNetworks(a, parser.Policy))
 	}
-	return o.fromFiles(a, parser)
+	return o.fromFiles(a, parser.Policy)
 }
 
 func (o *overrideSetOptions) fromFiles(a *cli.App, parser policydoc.OverridesOf) (*packedList, error) {
@@ -177,7 +178,7 @@ func (o *overrideSetOptions) fromNetworks(a *cli.App, parser policydoc.Overrides
 		return nil, err
 	}
 	o.network = networks[0]
-	list, err := o.fromFlags(nil, parser)
+	list, err := o.fromFlags(nil, policydoc.WriteParser{Policy: parser})
 	if err != nil {
 		return nil, err
 	}
@@ -189,7 +190,7 @@ func (o *overrideSetOptions) fromNetworks(a *cli.App, parser policydoc.Overrides
 }
 
 // fromFlags builds a single override from KEY and the flags.
-func (o *overrideSetOptions) fromFlags(args []string, parser policydoc.OverridesOf) ([]api.Override, error) {
+func (o *overrideSetOptions) fromFlags(args []string, parser policydoc.WriteParser) ([]api.Override, error) {
 	switch {
 	case len(args) < 2 && o.network == "":
 		return nil, cli.Usagef("missing KEY and --limit, or -f FILE")
@@ -280,7 +281,14 @@ func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args 
 		}
 		return &p
 	})
-	all, err := o.overrides(a, args, lookUpPolicy)
+	explain := func(id api.OverrideID) *api.Explanation { // an unnamed change may mean the only limit of an older list
+		var x api.Explanation
+		if c, err := connect(); err == nil {
+			x, _ = c.Explain(cmd.Context(), args[0], cmp.Or(id.Key, id.Network), 1) // the checks report an error
+		}
+		return &x
+	}
+	all, err := o.overrides(a, args, policydoc.WriteParser{Policy: lookUpPolicy, Explain: explain})
 	if err != nil {
 		return err
 	}
