@@ -25,8 +25,8 @@ const HeaderEndedBy = "X-Rlstore-Ended-By"
 // HeaderIncomplete appears in a CSV response once for each sentence of [UsageList.Incomplete].
 const HeaderIncomplete = "X-Rlstore-Incomplete"
 
-// OverflowKey is the key of a row for tokens that were charged to overflow buckets. Key filters never exclude such a
-// row, because it may contain any key's tokens.
+// OverflowKey is the key of a row for tokens that were charged to overflow buckets. It may contain any key's tokens,
+// so among the key filters only [UsageQuery.Key] excludes it.
 const OverflowKey = "(overflow)"
 
 // UsageQuery selects the rows of GET /v1/usage. Only Policy is required.
@@ -87,8 +87,8 @@ type UsageList struct {
 	// EndedBy.
 	EndedBy *time.Time `json:"ended_by,omitempty"`
 
-	// Incomplete explains why rows may be missing or too low, with one sentence per reason. A query by key or tag may
-	// have skipped an unavailable shard. A query with EndedAfter or EndedBy fails instead.
+	// Incomplete explains why rows may be missing or too low, with one sentence per reason. A key's tokens may be in
+	// overflow. A query by key or tag may have skipped an unavailable shard; with EndedAfter or EndedBy, it fails.
 	Incomplete []string `json:"incomplete,omitempty"`
 }
 
