@@ -47,3 +47,14 @@ func TestNoBurstReopensAClosedLimit(t *testing.T) {
 	p := subscriber(t, api.Override{Limits: []api.Limit{{Name: "s", Burst: 500}}, TTL: anHour}, closes)
 	testutil.Equal(t, "the limit is closed", p.LimitsFor("k").Limits[0].IsClosed(), true)
 }
+
+func TestATrialOfANetworkKeepsTheBillingDayOfAllKeys(t *testing.T) {
+	l := newOldLog(t, 0)
+	l.apply(Command{SetFormat: &SetFormat{Format: 11, Secret: make([]byte, 16)}})
+	for _, o := range []api.Override{
+		{Key: "*", Plan: "pro", StartsOn: 17}, {Network: "10.0.0.0/8", Plan: "big", TTL: anHour},
+	} {
+		l.apply(Command{PutOverride: &PutOverride{Policy: "p", Override: o}})
+	}
+	testutil.Equal(t, "the day", l.m.View().Policy("p").LimitsFor("10.0.0.1").Limits[1].StartsOn, 17)
+}
