@@ -166,6 +166,10 @@ func (f fileEntries) closes(change api.Limit) bool {
 // wouldChange reports whether an entry would change a limit if the layer were a contract. A response doesn't tell a
 // list from a contract that names the same limits, and an edit such as overage: false must never be skipped.
 func wouldChange(parts []*api.Policy, p *api.Policy, layer, entry *api.Override) bool {
+	hasNoRate := func(l api.Limit) bool { return l.Rate == 0 && (l.Credits || l.Overage) }
+	if slices.ContainsFunc(layer.Limits, hasNoRate) { // a contract would have stated that zero, so this is a list
+		return false
+	}
 	return slices.ContainsFunc(parts, func(part *api.Policy) bool {
 		now := policy.Apply(p, part.Limits, layer.Limits, nil)
 		return !slices.Equal(now, policy.Apply(p, now, entry.Limits, nil))
