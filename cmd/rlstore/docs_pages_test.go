@@ -109,6 +109,9 @@ start_dev() {
 	if strings.Contains(body, "curl ") { // later commands depend on these requests, so they can't be left out
 		testutil.NeedProgram(t, "curl")
 	}
+	if strings.Contains(body, "jq ") {
+		testutil.NeedProgram(t, "jq")
+	}
 	ports := strings.NewReplacer(":810", ":"+http, ":910", ":"+raft, ":8080", ":"+http+"9", ":8090", ":"+http+"8")
 	script = ports.Replace(script + body)
 

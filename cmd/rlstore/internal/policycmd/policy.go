@@ -11,7 +11,7 @@ import (
 func New(a *cli.App) *cobra.Command {
 	cmd := cli.NewGroup("policy", "Show and change policies",
 		newList(a), newGet(a), newApply(a), newDiff(a), newDelete(a), newLint(a), newHistory(a), newRevert(a),
-		cli.NewGroup("override", "Assign a plan or custom limits to keys, or ban them",
+		cli.NewGroup("override", "Give keys plans, contracts and boosts, or ban them",
 			newOverrideSet(a), newOverrideList(a), newOverrideRemove(a)))
 	cmd.SuggestFor = []string{"policies"}
 	cmd.Annotations = cli.Traits(cli.RejectsEmpty, cli.RejectsTwice)
