@@ -17,7 +17,7 @@ func (c *Client) SetTagPlan(ctx context.Context, policy, tag, plan string, start
 	return c.setPlan(ctx, policy, pattern, plan, startsOn, opts)
 }
 
-// DeleteTagOverride is like [Client.DeleteOverride], for the layers of a tag, such as the plan from [Client.SetTagPlan].
+// DeleteTagOverride is like [Client.DeleteOverride], for the layers of a tag; see [Client.SetTagPlan].
 func (c *Client) DeleteTagOverride(ctx context.Context, policy, tag string, opts ...PolicyOption) error {
 	pattern, err := tagPattern(tag)
 	if err != nil {

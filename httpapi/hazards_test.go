@@ -63,7 +63,9 @@ func TestAHarmfulEditIsRefusedUnlessForced(t *testing.T) {
 		"a forged address":       {unbilled + "}", []string{"PUT  " + checkBy(`"header:X-Forwarded-For"`)}, "use address"},
 		"address before network": {unbilled + "}", []string{"PUT  " + checkBy(`"address","network"`)}, "use two policies"},
 
-		"unnamed custom limits":   {withPlans + "}", []string{`PUT /overrides {"key":"k","limits":[` + second + `,` + month + `]}`}, "use its name"},
+		"unnamed custom limits": {withPlans + "}",
+			[]string{`PUT /overrides {"key":"k","limits":[` + second + `,` + month + `]}`},
+			"use its name"},
 		"an address with a port":  {unbilled + "}", []string{ban(`"key":"203.0.113.8:4431"`)}, "use 203.0.113.8"},
 		"an address with a space": {unbilled + "}", []string{ban(`"key":"203.0.113.8 "`)}, "use 203.0.113.8"},
 
@@ -90,7 +92,8 @@ func TestAHarmfulEditIsRefusedUnlessForced(t *testing.T) {
 			`PATCH /overrides {"put":[{"network":"10.0.0.0/8","action":"allow"},{"network":"10.0.0.0/7","action":"ban"}]}`}, "exempts"},
 		"a header in front": {checkBy(`"header:K"`), []string{ban(`"key":"k"`), "PUT  " + checkBy(`"header:L","header:K"`)}, "the ban of k"},
 		"a shorter window for a bill": {limitsOf(perMonth),
-			[]string{`PUT /overrides {"key":"k","limits":[{"name":"m","algorithm":"fixed_window","rate":9,"per":"1h"}]}`}, "lose its billed quota"},
+			[]string{`PUT /overrides {"key":"k","limits":[{"name":"m","algorithm":"fixed_window","rate":9,"per":"1h"}]}`},
+			"lose its billed quota"},
 		"dropping a header": {checkBy(`"header:K"`), []string{ban(`"key":"k"`), "PUT  " + checkBy(`"address"`)}, "the ban of k"},
 
 		"an exemption beside a header": {checkBy(`"header:K"`), []string{ownLAN}, "use secret:K"},

@@ -88,7 +88,6 @@ func Example_limitsFromADatabase() {
 	_, err := c.PutOverride(ctx, "api", api.Override{
 		Key:    customer.ID,
 		Limits: []api.Limit{{Rate: customer.Rate, Burst: 2 * customer.Rate}},
-		Merge:  true,
 	})
 
 	d, _ := c.Take(ctx, "api", "acme", 1000)

@@ -198,7 +198,9 @@ func ofContracts(stored Stored, next *api.Policy) (list []Hazard) {
 	var altered []string
 	for a, b := stored.Policy, next; a != nil; a, b = policy.AnonymousPart(a), anonymousOrOwn(b) {
 		for _, l := range a.Limits {
-			continues := func(n api.Limit) bool { return n.Name == l.Name && n.Per == l.Per && n.Algorithm == l.Algorithm }
+			continues := func(n api.Limit) bool {
+				return n.Name == l.Name && n.Per == l.Per && n.Algorithm == l.Algorithm
+			}
 			if !slices.ContainsFunc(b.Limits, continues) && !slices.Contains(altered, l.Name) {
 				altered = append(altered, l.Name)
 			}

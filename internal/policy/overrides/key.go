@@ -18,7 +18,7 @@ func Stacks(x *api.Explanation) (stacks []*api.Override) {
 	return stacks
 }
 
-// Covering returns the stacks that match all keys of an id, the narrowest first. x explains its key, pattern or network.
+// Covering returns the stacks that match all keys of an id, the narrowest first. x explains its target.
 func Covering(x *api.Explanation, id api.OverrideID) []*api.Override {
 	return slices.DeleteFunc(Stacks(x), func(stack *api.Override) bool {
 		return id.Network != "" && !IsShared(*stack) // an IPv6 caller's key looks like a network
@@ -44,8 +44,9 @@ func Applying(x *api.Explanation, id api.OverrideID) *api.Override {
 	return nil
 }
 
-// Shape returns the limits of part, which is p or its anonymous part, for the keys that these stacks match, the narrowest
-// first. Only their numbers may be wrong, because a response doesn't say whether a boost is a minimum or a maximum.
+// Shape returns the limits of part, which is p or its anonymous part, for the keys that these stacks match, the
+// narrowest first. It is an estimate, because a response doesn't say whether a boost is a minimum or a maximum, or
+// whether its limits are a list from before format 11.
 func Shape(p, part *api.Policy, stacks []*api.Override) []api.Limit {
 	limits := part.Limits
 	var changes []*api.Override

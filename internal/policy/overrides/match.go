@@ -29,8 +29,8 @@ func NewIndex(list []api.Override, action string) Index {
 	return indexOf(list, func(o *api.Override) bool { return o.Action == action })
 }
 
-// Lookup returns a function like [Covering] for a list of a policy's overrides and bans. For the id of a ban, it returns
-// only that ban.
+// Lookup returns a function like [Covering] for a list of a policy's overrides and bans. For the id of a ban, it
+// returns only that ban.
 func Lookup(list []api.Override) func(api.OverrideID) []*api.Override {
 	bans, others := indexOf(list, IsBan), indexOf(list, func(o *api.Override) bool { return !IsBan(o) })
 	return func(id api.OverrideID) []*api.Override {

@@ -1,8 +1,8 @@
-// Package overrides interprets the overrides in responses and writes. The HTTP API, the CLI and the dashboard all use it.
-// It performs no I/O and never reads the clock.
+// Package overrides interprets the overrides in responses and writes. The HTTP API, the CLI and the dashboard all use
+// it. It performs no I/O and never reads the clock.
 //
-// A stack is the layers of one target, which are linked through Then; nil is the empty stack. The catalog has the rules by
-// which writes change a stack, and by which stacks give a key its limits.
+// A stack is the layers of one target, which are linked through Then; nil is the empty stack. The catalog has the
+// rules by which writes change a stack, and by which stacks give a key its limits.
 package overrides
 
 import (

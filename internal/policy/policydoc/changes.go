@@ -145,8 +145,13 @@ func (c *checker) readChange(n *yaml.Node, path, name string, parts []*api.Polic
 	if !has("algorithm") && !has("per") && !has("max") {
 		l.Algorithm = ""
 	}
-	if len(c.errs) == before && l == (api.Limit{Name: name}) {
+	switch {
+	case len(c.errs) > before:
+	case l == api.Limit{Name: name}:
 		c.errorf(n, path, "this changes nothing; add a field, as in {name: %s, rate: 500}", name)
+	case l == api.Limit{Name: name, Algorithm: base.Algorithm, Per: base.Per} && !has("algorithm"):
+		c.errorf(n, path+".rate", "missing, so this changes nothing. To allow nothing, use the action deny "+
+			"(in Go: api.ActionDeny, because Go omits a Rate of 0)")
 	}
 	return l
 }
