@@ -26,15 +26,20 @@ func ofChanges(stored Stored, o *api.Override) (list []Hazard) {
 			current = append(current, stored.limitsOf(part, id)...)
 		}
 	}
-	isList := !formats.Terms.In(stored.Format) && overrides.IsWholeList(p, o, stacks, stored.limitsOf(parts[0], id))
+	before := stored.limitsOf(parts[0], id)
+	isList := !formats.Terms.In(stored.Format) && overrides.IsWholeList(p, o, stacks, before)
 	own := overrides.Of(stored.own(id))
 	isUnchanged := true
 	for _, change := range o.Limits {
 		hasChange := func(layer *api.Override) bool {
-			return policy.KindOf(layer) == policy.KindOf(o) && slices.Contains(layer.Limits, change)
+			isSameLayer := policy.KindOf(layer) == policy.KindOf(o) && (layer.FromFile || !o.FromFile)
+			return isSameLayer && slices.Contains(layer.Limits, change)
 		}
 		hasLimit := func(layer *api.Override) bool { return slices.ContainsFunc(layer.Limits, hasName(change.Name)) }
-		if slices.ContainsFunc(own, hasChange) {
+		// An older list inherits no overage, but the contract that a file puts in its place does.
+		hasOverage := func(l api.Limit) bool { return l.Name == change.Name && l.Overage }
+		mayGainOverage := slices.ContainsFunc(current, hasOverage) && !slices.ContainsFunc(before, hasOverage)
+		if slices.ContainsFunc(own, hasChange) && !mayGainOverage {
 			continue
 		}
 		isUnchanged = false
