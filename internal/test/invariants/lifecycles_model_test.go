@@ -206,6 +206,14 @@ func boosted(before, boost int64, isCut bool) int64 {
 	return max(before, boost)
 }
 
+// closesSecond reports whether any layer of a target, even a hidden one, closes the limit "second".
+func (m *termsModel) closesSecond(target string) bool {
+	l := m.targets[target]
+	closes := func(a amendment) bool { return a.rate != nil && *a.rate == 0 }
+	isFrozen := l.plan.name == "frozen" || l.trial.name == "frozen"
+	return isFrozen || closes(l.contract["second"]) || closes(l.boosts["second"].amendment)
+}
+
 // day returns the billing day that a new plan of a target keeps.
 func (m *termsModel) day(target string) int64 {
 	for _, l := range m.chain(target) {

@@ -168,7 +168,7 @@ func (h *lifecycle) drawPlan() string { return choose(h, slices.Sorted(maps.Keys
 func (h *lifecycle) drawChange(target string, mayMoveDay bool) (name string, a amendment, list []object) {
 	name = choose(h, slices.Sorted(maps.Keys(h.model.own))...)
 	l := object{"name": name}
-	isOpen := h.model.limits(target, false)[name].rate > 0 && h.model.limits(target, true)[name].rate > 0
+	isOpen := !slices.ContainsFunc(widerTargets[target], h.model.closesSecond)
 	switch option := h.IntN(4); {
 	case option == 0 && name == "second" && isOpen: // a burst is refused for a closed limit
 		a.burst = new(choose[int64](h, 3, 600, 9000))
