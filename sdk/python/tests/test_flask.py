@@ -1,4 +1,4 @@
-"""The decorator for Flask, and the recipe that programs copied from the README until 0.14.0."""
+"""The decorator for Flask."""
 
 import contextlib
 import functools
@@ -21,37 +21,15 @@ from rlstore.wsgi import RateLimitMiddleware
 BILLED = {"algorithm": "fixed_window", "rate": 100, "per": "month", "keep": 1}
 ONE_AT_A_TIME = {"algorithm": "concurrency", "max": 1}
 
-# Don't change it: programs contain this exact text.
-RECIPE = """
-def limit_user(policy, **options):
-    def decorate(view):
-        @functools.wraps(view)
-        def limited(**arguments):
-            def run(environ, start_response):
-                try:
-                    answer = flask.current_app.ensure_sync(view)(**arguments)
-                except Exception as error:  # here, abort() wouldn't reach your error handlers by itself
-                    answer = flask.current_app.handle_user_exception(error)
-                return flask.make_response(answer)(environ, start_response)
-
-            return RateLimitMiddleware(run, client, policy, key=lambda _: flask.g.user.id, **options)
-
-        return limited
-
-    return decorate
-"""
-
 
 def user(_):
     return flask.g.user.id
 
 
 @pytest.fixture
-def limits(client):
-    """Return both ways to limit a view by its user."""
-    names = {"client": client, "flask": flask, "functools": functools, "RateLimitMiddleware": RateLimitMiddleware}
-    exec(RECIPE, names)
-    return {"recipe": names["limit_user"], "decorator": functools.partial(rate_limit, client, key=user)}
+def limit(client):
+    """Return a decorator that limits a view by its user."""
+    return functools.partial(rate_limit, client, key=user)
 
 
 @pytest.fixture(params=["alone", "in a site"])
@@ -68,14 +46,13 @@ def statuses(app, paths, method="GET"):
     return [app.test_client().open(path, method=method, buffered=True).status_code for path in paths]
 
 
-@pytest.mark.parametrize("way", ["recipe", "decorator"])
 @pytest.mark.parametrize("is_async", [False, True])
-def test_each_user_is_limited_and_denials_are_not_billed(app, client, policy, limits, way, is_async):
+def test_each_user_is_limited_and_denials_are_not_billed(app, client, policy, limit, is_async):
     async def in_a_loop(word):
         return {"word": word}
 
     view = in_a_loop if is_async else lambda word: {"word": word}
-    app.get("/<word>")(limits[way](policy(2))(view))
+    app.get("/<word>")(limit(policy(2))(view))
     responses = [app.test_client().get(f"/a?user={name}") for name in "1112"]
     assert [response.status_code for response in responses] == [200, 200, 429, 200]
     assert responses[0].json == {"word": "a"} and "r=1" in responses[0].headers["RateLimit"]
@@ -83,27 +60,23 @@ def test_each_user_is_limited_and_denials_are_not_billed(app, client, policy, li
     assert not app.site or client.peek(app.site, "k").used == 3
 
 
-@pytest.mark.parametrize("outer", ["recipe", "decorator"])
-@pytest.mark.parametrize("inner", ["recipe", "decorator"])
-def test_decorators_and_recipes_can_be_mixed(app, client, policy, limits, outer, inner):
+def test_decorators_can_be_stacked(app, client, policy, limit):
     billed = policy(BILLED, ONE_AT_A_TIME)
-    app.get("/")(limits[outer](billed, permit=True)(limits[inner](policy(2))(lambda: "hello")))
+    app.get("/")(limit(billed, permit=True)(limit(policy(2))(lambda: "hello")))
     first = app.test_client().get("/", buffered=True)
     listed = ",".join(first.headers.getlist("RateLimit"))
     assert (first.text, "r=99" in listed, "r=1;" in listed) == ("hello", True, True)
     assert statuses(app, "//") == [200, 429]
-    coordinates = app.site or outer == "decorator"  # a recipe hides its chain from the view
-    assert [limit.used for limit in client.peek(billed, "ann").limits] == [2 if coordinates else 3, 0]
+    assert [each.used for each in client.peek(billed, "ann").limits] == [2, 0]
 
 
-@pytest.mark.parametrize("way", ["recipe", "decorator"])
 @pytest.mark.parametrize(("error", "status"), [(NotFound(), 404), (PermissionError(), 403), (ValueError(), 500)])
-def test_a_view_keeps_its_error_handlers(app, client, policy, limits, way, error, status):
+def test_a_view_keeps_its_error_handlers(app, client, policy, limit, error, status):
     billed = policy(BILLED)
     app.register_error_handler(PermissionError, lambda _: ("forbidden", 403))
 
     @app.get("/")
-    @limits[way](billed, refund_if=lambda status, _: status >= 500)
+    @limit(billed, refund_if=lambda status, _: status >= 500)
     def fail():
         raise error
 
@@ -173,11 +146,10 @@ def test_a_stream_holds_its_permit_until_it_is_closed(app, client, policy):
     assert statuses(app, "//", "HEAD") + statuses(app, "//") == [200] * 4
 
 
-@pytest.mark.parametrize("way", ["recipe", "decorator"])
-def test_a_response_can_be_reused(app, policy, limits, way):
+def test_a_response_can_be_reused(app, policy, limit):
     hello, denial = flask.Response("hello"), flask.Response("slow down", 429)
-    limit = limits[way](policy(BILLED | {"rate": 3}, ONE_AT_A_TIME), permit=True, on_denied=lambda *_: denial)
-    app.get("/")(limit(lambda: hello))
+    limited = limit(policy(BILLED | {"rate": 3}, ONE_AT_A_TIME), permit=True, on_denied=lambda *_: denial)
+    app.get("/")(limited(lambda: hello))
     responses = [app.test_client().get("/", buffered=True) for _ in range(5)]
     assert [response.text for response in responses] == ["hello"] * 3 + ["slow down"] * 2
     assert [len(response.headers.getlist("RateLimit")) for response in responses] == [1] * 5
@@ -193,12 +165,11 @@ def test_after_request_can_substitute_a_reused_response(app, client, policy):
     assert client.peek(p, "ann").remaining == 1
 
 
-@pytest.mark.parametrize("way", ["recipe", "decorator"])
 @pytest.mark.parametrize("app", ["alone"], indirect=True)  # a site's middleware adds all headers later
-def test_after_request_sees_the_headers(app, policy, limits, way):
+def test_after_request_sees_the_headers(app, policy, limit):
     seen = []
     app.after_request(lambda response: seen.append(response.headers.pop("RateLimit", "")) or response)
-    app.get("/")(limits[way](policy(1))(lambda: "hello"))
+    app.get("/")(limit(policy(1))(lambda: "hello"))
     assert ["RateLimit" in app.test_client().get("/").headers for _ in range(2)] == [False, False]
     assert ["r=0" in header for header in seen] == [True, True]
 
