@@ -19,7 +19,12 @@ build: ## build bin/rlstore
 .PHONY: check
 check: ## run the linters, the race detector, and the tests that are slow or need other programs
 	@# With the race detector, elections time out if much else runs on two cores.
-	@$(SUITE) build then race "lint deployment" then "sdk cluster" "docs tagged" then provider then outages then timeouts
+	@$(SUITE) build modules then race "lint deployment docs downloads" \
+		then cluster python "node scenarios guides" tagged then "provider outages timeouts"
+
+.PHONY: release-check
+release-check: ## before a release, test the data of all older ones, the last one's own tests, and real hosts; needs root
+	@$(SUITE) "build modules releases oldtests hosts vms"
 
 .PHONY: fmt
 fmt: ## format the Go files
@@ -32,7 +37,7 @@ clean: ## remove everything that these targets have built
 .DEFAULT_GOAL := help
 .PHONY: help
 help: ## list these targets
-	@awk -F ':.*## ' '/^[a-z]+:.*## / {printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 include internal/make/settings.mk
 include internal/make/tests.mk

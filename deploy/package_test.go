@@ -12,6 +12,9 @@ import (
 const rlstore = "../bin/rlstore"
 
 func need(t *testing.T, programs ...string) {
+	// go test sees no files outside of this module, nor those that Helm and the scripts read. So make passes their
+	// checksum in a variable, and reading it makes go test drop its cached result when they change.
+	_ = os.Getenv("DEPLOY_INPUTS")
 	for _, p := range programs {
 		if _, err := exec.LookPath(p); err != nil {
 			if os.Getenv("TEST_NEED_PROGRAMS") != "" {

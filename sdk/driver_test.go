@@ -29,6 +29,8 @@ type program struct {
 
 // driverPrograms returns the drivers that can run on this machine. The others are skipped in subtests.
 func driverPrograms(t *testing.T) (programs []program) {
+	dependOnNode(t)
+	dependOnPython(t)
 	// A subtest reports what is missing, but doesn't run if -run selects a scenario.
 	t.Run("needs Node.js", func(t *testing.T) { needNodeModules(t) })
 	t.Run("needs Python", func(t *testing.T) { needPython(t, "h11") })

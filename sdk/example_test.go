@@ -117,6 +117,7 @@ type shop struct {
 }
 
 func startShop(t *testing.T) *shop {
+	testutil.DependOn(t, exampleDir)
 	needNodePackage(t)
 	dir, addr := t.TempDir(), process.FreeAddr()
 	write := func(name, text string) string {

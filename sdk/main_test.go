@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -29,6 +30,10 @@ func TestMain(m *testing.M) {
 	// The scenarios mostly wait, so run more of them than a small machine has cores. Top-level tests with timeouts
 	// don't call t.Parallel.
 	flag.Set("test.parallel", "8")
+	// Compiled modules beside the sources would count as changes to them; see [dependOnPython].
+	if cache, err := os.UserCacheDir(); err == nil {
+		os.Setenv("PYTHONPYCACHEPREFIX", filepath.Join(cache, "rlstore-pycache"))
+	}
 	m.Run()
 }
 
@@ -102,7 +107,47 @@ func needBinary(t *testing.T) string {
 	return path
 }
 
+// dependOnNode makes go test repeat a test after a change to the Node.js package or its tests.
+func dependOnNode(t *testing.T) {
+	testutil.DependOn(t, "node/src", "node/test", "node/bench", "node/README.md", "node/build.mjs", "node/tsconfig.json",
+		"node/eslint.config.mjs", "node/package.json", "node/package-lock.json")
+}
+
+// dependOnPython is like [dependOnNode].
+func dependOnPython(t *testing.T) {
+	testutil.DependOn(t, "python/src/rlstore", "python/tests", "python/bench", "python/README.md", "python/pyproject.toml")
+}
+
+var (
+	readsManual = regexp.MustCompile(`"docs"|\.\./docs/`)
+	pageName    = regexp.MustCompile(`[\w-]+\.md\b`)
+)
+
+// testFiles lists the test files that match a pattern in an SDK's directory, and that do or don't run examples from the
+// manual. The former run apart, so that an edit of a page doesn't repeat a whole suite.
+func testFiles(t *testing.T, dir, pattern string, fromManual bool) (names []string) {
+	files, err := filepath.Glob(filepath.Join(dir, pattern))
+	testutil.Must(t, err)
+	for _, file := range files {
+		code := testutil.ReadFile(t, file)
+		if readsManual.MatchString(code) != fromManual {
+			continue
+		}
+		names = append(names, strings.TrimPrefix(file, dir+"/"))
+		for _, page := range pageName.FindAllString(code, -1) {
+			if fromManual && page != "README.md" {
+				testutil.DependOn(t, "../docs/"+page)
+			}
+		}
+	}
+	if names == nil {
+		t.Fatalf("no test file in %s is left to run", dir)
+	}
+	return names
+}
+
 func needNodeModules(t *testing.T) {
+	dependOnNode(t)
 	testutil.NeedProgram(t, "npm")
 	if err := installNodeModules(); err != nil {
 		testutil.SkipOrFail(t, "this needs the tools of the Node.js package: %v", err)
@@ -121,6 +166,7 @@ func findPython(modules ...string) (string, error) {
 }
 
 func needPython(t *testing.T, modules ...string) string {
+	dependOnPython(t)
 	python, err := findPython(modules...)
 	if err != nil {
 		testutil.SkipOrFail(t, "this needs %v", err)

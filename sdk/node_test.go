@@ -24,14 +24,24 @@ func needNodePackage(t *testing.T) {
 	testutil.Must(t, buildNodePackage())
 }
 
-func TestTheNodePackagePassesItsOwnTests(t *testing.T) {
+func TestTheNodePackagePassesItsOwnTests(t *testing.T) { runNodeTests(t, false) }
+
+func TestTheManualsExamplesWorkInNode(t *testing.T) {
+	t.Parallel()
+	runNodeTests(t, true)
+}
+
+// runNodeTests is like npm test, for the results of [testFiles].
+func runNodeTests(t *testing.T, fromManual bool) {
 	needNodePackage(t)
-	mustRun(t, "node", []string{"RLSTORE_BIN=" + needBinary(t)}, "npm", "test", "--ignore-scripts")
+	args := append([]string{"node", "--test", "--test-concurrency=1"}, testFiles(t, "node", "test/*.test.mjs", fromManual)...)
+	mustRun(t, "node", []string{"RLSTORE_BIN=" + needBinary(t)}, args...)
 }
 
 func TestTheNodePackagePassesItsLint(t *testing.T) {
 	t.Parallel()
 	needNodeModules(t)
+	testutil.DependOn(t, "../examples/application/server.mjs", "testdata/abuse")
 	mustRunNicely(t, "node", "npm", "run", "lint")
 	mustRunNicely(t, "node", "sh", "-c", // ESLint ignores files outside of its directory
 		"npx eslint --stdin --stdin-filename test/server.mjs <../../examples/application/server.mjs")
@@ -42,6 +52,7 @@ func TestTheNodePackagePassesItsLint(t *testing.T) {
 func TestTheNodePackageInstalls(t *testing.T) {
 	t.Parallel()
 	needNodeModules(t)
+	testutil.DependOn(t, "../package.json", "node/LICENSE", packageRules)
 	install := func(t *testing.T, source string) (dir string) {
 		dir = t.TempDir()
 		testutil.Must(t, os.WriteFile(filepath.Join(dir, "package.json"), []byte("{}"), 0o600))

@@ -32,6 +32,11 @@ jobs:
       # The checkout belongs to the runner's user, so git would refuse it.
       - run: git config --system --add safe.directory '*'
       - run: .ci/run
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: failures
+          path: bin/failures
 
   macos:
     runs-on: macos-latest

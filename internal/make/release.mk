@@ -18,6 +18,10 @@ packages: release ## also build packages for Debian, Red Hat, Node.js and Python
 	$(MAKE) deb rpm sdkdist
 	cd dist && sha256sum rlstore* >SHA256SUMS
 
+.PHONY: releases
+releases: ## before a release, build all older ones, and test that their data opens
+	$(TEST) -tags check,release -timeout 60m ./cluster-test/compat
+
 .PHONY: oldtests
 oldtests: build sdk/node/node_modules/.package-lock.json ## before a release, run the last one's tests against this code
 	PYTHON=$(PYTHON) cluster-test/compat/old-tests.sh $(RELEASE)

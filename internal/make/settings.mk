@@ -28,7 +28,7 @@ race soakrace: export CGO_ENABLED = 1
 # The race detector would otherwise sleep for a second at the end of each test program.
 race soakrace: export GORACE = atexit_sleep_ms=0
 # Most heaps in tests are tiny, so by default the garbage collector would run all the time.
-unit nodes repeat guarantees race cluster tagged docs long soakrace: export GOGC = 300
+unit nodes repeat guarantees race cluster tagged docs downloads releases long soakrace: export GOGC = 300
 # Compiling takes much of the time. It is faster with less garbage collection, and without data for debuggers. Inlining
 # doubles the time for go-redis, which rlstore itself doesn't use. With -trimpath, all checkouts share compiled packages.
 FAST_BUILDS = -trimpath '-toolexec=env GOGC=400' -gcflags=all=-dwarf=false '-gcflags=github.com/redis/go-redis/...=-dwarf=false -l'

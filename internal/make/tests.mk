@@ -1,7 +1,7 @@
 # The steps of make test and make check, and longer searches.
 
 # Build tags divide the tests. make test has those without one, like go test ./..., and make check those with the tag check.
-# The tag soak marks the tests of the checkers, which make long runs. make hosts and make vms have a tag each.
+# The tag soak marks the tests of the checkers, which make long runs. make releases, hosts and vms have a tag each.
 #
 # $(call tagged_files,DIRS) lists the files with the tag check, and $(call only,FILES) selects their tests.
 tagged_files = $(shell grep -rlE --exclude-dir=node_modules --include='*_test.go' '^//go:build check' $(1))
@@ -48,9 +48,9 @@ soakrace:
 .PHONY: lint
 lint: ## check the formatting, and run go vet, also for macOS, and staticcheck
 	@test -z "$$(gofmt -l $(GO_FILES))" || { echo "run make fmt to format these files:"; gofmt -l $(GO_FILES); exit 1; }
-	$(NICE) $(GO) vet -tags check,soak,hosts,vms ./...
-	GOOS=darwin GOARCH=arm64 $(NICE) $(GO) vet -tags check,soak,hosts,vms ./...
-	$(STATICCHECK) -tags check,soak,hosts,vms ./...
+	$(NICE) $(GO) vet -tags check,soak,release,hosts,vms ./...
+	GOOS=darwin GOARCH=arm64 $(NICE) $(GO) vet -tags check,soak,release,hosts,vms ./...
+	$(STATICCHECK) -tags check,soak,release,hosts,vms ./...
 
 .PHONY: unit
 unit: ## test the packages that no other target tests
@@ -73,7 +73,7 @@ race: ## test the concurrent packages with the race detector; RACE=./httpapi tes
 	$(RACE_TEST) -p $(PACKAGES) -timeout 20m -skip '^($(BULK))$$' $(RACE)
 
 .PHONY: cluster
-cluster: ## test real and simulated clusters with faults, proxies and old releases
+cluster: ## test real and simulated clusters with faults, proxies and the last release
 	@# One package per processor, as by default. Each runs several clusters, and more would starve each other.
 	$(TEST) -timeout 50m -skip '^($(TIMEOUT_TESTS))$$' $(call only,$(call tagged_files,./cluster-test))
 
@@ -83,32 +83,57 @@ TIMEOUT_TESTS = TestAProxyKeepsItsConnectionsAndOutlastsAnOutage|TestEnvoyWorksA
 timeouts: ## send crowds through the proxies and Envoy while nodes pause and die
 	$(TEST) -tags check -run '^($(TIMEOUT_TESTS))$$' ./cluster-test/proxies
 
-.PHONY: docs
+# go test caches the result of a whole run. So tests that are slow, and read other files than their neighbors, run apart.
+DOWNLOAD_TESTS = Generated|EachFramework|GitURL|HoldAModuleBack|TheImage
+.PHONY: docs downloads
 docs: ## check the docs against the program
-	$(NICE) $(TEST) -timeout 20m -tags check ./internal/test/doctest
+	$(NICE) $(TEST) -timeout 20m -tags check -skip '$(DOWNLOAD_TESTS)' ./internal/test/doctest
+
+downloads: ## test the generated clients, the web frameworks, the image and the installation from git
+	$(NICE) $(TEST) -timeout 20m -tags check -run '$(DOWNLOAD_TESTS)' ./internal/test/doctest
 
 .PHONY: tagged
 tagged: ## run the remaining tests with the build tag check, which need a browser, Redis or other programs
 	$(NICE) $(TEST) -timeout 20m $(call only,$(filter-out ./cluster-test/% ./sdk/% ./internal/test/doctest/%,$(call tagged_files,.)))
 
-.PHONY: sdk
-sdk: ## lint and test the packages for Node.js and Python
-	$(TEST) -tags check -count 1 -timeout 50m -skip '^($(PROVIDER_TEST)|$(OUTAGE_TEST))$$' ./sdk
+SDK_TEST       = $(TEST) -tags check -timeout 50m
+NODE_TESTS     = TestTheNodePackagePasses
+PYTHON_TESTS   = TestThePythonPackagePasses
+SCENARIO_TESTS = TestScenarios|TestATLSMistake|TestTheApplicationWithstands
+.PHONY: sdk node python scenarios guides
+sdk: node python scenarios guides ## run the next four targets
+node: ## lint and test the package for Node.js
+	$(SDK_TEST) -run '$(NODE_TESTS)' ./sdk
+
+python: ## lint and test the package for Python
+	$(SDK_TEST) -run '$(PYTHON_TESTS)' ./sdk
+
+scenarios: ## run the scenarios that all clients must pass
+	$(SDK_TEST) -run '$(SCENARIO_TESTS)' ./sdk
+
+guides: ## install the packages for Node.js and Python, and run the manual's examples in all languages
+	$(SDK_TEST) -skip '$(NODE_TESTS)|$(PYTHON_TESTS)|$(SCENARIO_TESTS)|$(PROVIDER_TEST)|$(OUTAGE_TEST)' ./sdk
+
+# Several steps would otherwise install these at the same time. Without npm, their tests say so.
+.PHONY: modules
+modules:
+	! command -v npm >/dev/null || $(MAKE) sdk/node/node_modules/.package-lock.json
 
 # Their calls must be on time, so nothing else may run.
 PROVIDER_TEST = TestWorkersShareA(Provider|Model)
 OUTAGE_TEST   = TestEveryFrontEndFollowsTheTableOfOutages
 .PHONY: provider
 provider: ## let workers in three languages share a strict provider
-	$(TEST) -tags check -count 1 -run '^$(PROVIDER_TEST)$$' ./sdk
+	$(SDK_TEST) -run '^$(PROVIDER_TEST)$$' ./sdk
 
 .PHONY: outages
 outages: ## run the table of docs/outages.md through every way in
-	$(TEST) -tags check -count 1 -run '^$(OUTAGE_TEST)$$' ./sdk
+	$(SDK_TEST) -run '^$(OUTAGE_TEST)$$' ./sdk
 
+DEPLOY_INPUTS = bin/rlstore deploy .github LICENSE httpapi/dashboard/static/lib
 .PHONY: deployment
 deployment: build ## test the Helm chart and the packages
-	cd deploy && $(TEST) -count 1 .
+	export DEPLOY_INPUTS=$$(find $(DEPLOY_INPUTS) -type f | sort | xargs cksum | cksum) && cd deploy && $(NICE) $(TEST) .
 
 .PHONY: overlay
 overlay:

@@ -11,6 +11,7 @@ import (
 // go-frameworks.md shows the code of that module, which ./... leaves out.
 func TestTheMiddlewareWorksInEachFramework(t *testing.T) {
 	p := clientProject{t, "../../../examples/frameworks"}
+	testutil.DependOn(t, p.dir, "../../../client")
 	if _, err := p.try("go", "mod", "download", "github.com/gin-gonic/gin"); err != nil {
 		testutil.SkipOrFail(t, "this needs web frameworks from a Go module proxy: %v", err)
 	}

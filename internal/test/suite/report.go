@@ -28,13 +28,14 @@ func (id testID) String() string {
 
 // report prints what go test would print without -v, and counts the results of all steps.
 type report struct {
-	mu                       sync.Mutex
-	out                      io.Writer
-	running                  []string // steps and packages
-	passedSteps, failedSteps []string
-	passed                   int                 // tests, without their subtests
-	failed                   []string            // tests, and packages that have failed outside of their tests
-	skipped                  map[string][]string // tests by the reason
+	mu          sync.Mutex
+	out         io.Writer
+	running     []string // steps and packages
+	steps       []step   // that have ended
+	failedSteps []string
+	passed      int                 // tests, without their subtests
+	failed      []string            // tests, and packages that have failed outside of their tests
+	skipped     map[string][]string // tests by the reason
 }
 
 func newReport(out io.Writer) *report { return &report{out: out, skipped: map[string][]string{}} }
@@ -149,21 +150,31 @@ func (r *report) startStep(target string) {
 	r.running = append(r.running, "make "+target)
 }
 
-func (r *report) addStep(target string, err error) {
+// step is a make target that has run.
+type step struct {
+	target    string
+	wall, cpu time.Duration
+}
+
+func (r *report) addStep(s step, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.stop("make " + target)
-	if err == nil {
-		r.passedSteps = append(r.passedSteps, target)
-	} else {
-		r.failedSteps = append(r.failedSteps, fmt.Sprintf("make %s (%v)", target, err))
+	r.stop("make " + s.target)
+	r.steps = append(r.steps, s)
+	if err != nil {
+		r.failedSteps = append(r.failedSteps, fmt.Sprintf("make %s (%v)", s.target, err))
 	}
 }
 
 // summarize prints the summary, and reports whether all steps passed.
 func (r *report) summarize(took time.Duration) bool {
-	slices.Sort(r.passedSteps)
-	fmt.Fprintf(r.out, "\npassed   %d tests in %v; steps: %s\n", r.passed, took.Round(time.Second), list(r.passedSteps, 10))
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	fmt.Fprintln(r.out)
+	for _, s := range r.steps {
+		fmt.Fprintf(r.out, "step     %-10s %4.0f s, %4.0f s of CPU time\n", s.target, s.wall.Seconds(), s.cpu.Seconds())
+	}
+	fmt.Fprintf(r.out, "passed   %d tests in %v\n", r.passed, took.Round(time.Second))
 	if len(r.skipped) == 0 {
 		fmt.Fprintln(r.out, "skipped  nothing")
 	}

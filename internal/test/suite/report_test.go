@@ -38,8 +38,8 @@ a linter's complaint
 	var out strings.Builder
 	r := newReport(&out)
 	testutil.Must(t, r.read(strings.NewReader(events)))
-	r.addStep("lint", nil)
-	r.addStep("unit", errors.New("exit status 2"))
+	r.addStep(step{"lint", 3 * time.Second, 5 * time.Second}, nil)
+	r.addStep(step{"unit", time.Minute, time.Second}, errors.New("exit status 2"))
 	testutil.Equal(t, "all passed", r.summarize(time.Minute), false)
 	testutil.Equal(t, "the output", out.String(), `ok a 1s
 a linter's complaint
@@ -47,7 +47,9 @@ got 1, want 2
 panic: timed out
 FAIL b
 
-passed   1 tests in 1m0s; steps: lint
+step     lint          3 s,    5 s of CPU time
+step     unit         60 s,    1 s of CPU time
+passed   1 tests in 1m0s
 skipped  for a reason that go test -v shows: a TestSilent
 skipped  for lack of nginx: a TestProxy/one and 1 more
 FAILED   make unit (exit status 2)
@@ -67,7 +69,7 @@ func TestTheProgressNamesWhatIsStillRunning(t *testing.T) {
 	var out strings.Builder
 	r := newReport(&out)
 	r.startStep("build")
-	r.addStep("build", nil)
+	r.addStep(step{target: "build"}, nil)
 	r.startStep("unit")
 	testutil.Must(t, r.read(strings.NewReader(events)))
 	r.showProgress(time.Minute)

@@ -1,7 +1,9 @@
 import asyncio
+import atexit
 import contextlib
 import itertools
 import os
+import random
 import socket
 import subprocess
 import threading
@@ -21,12 +23,17 @@ _names = itertools.count()
 
 
 def free_ports(count):
-    """Return the first of `count` free ports in a row."""
+    """Return the first of `count` free ports in a row, and reserve them until this process ends.
+
+    As in the Go tests, they lie below the ports of outgoing connections, and a UDP socket keeps other tests away.
+    """
     for _ in range(100):
-        with contextlib.suppress(OSError, OverflowError), contextlib.ExitStack() as stack:
-            first = stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
-            for port in range(first + 1, first + count):
-                stack.enter_context(socket.create_server(("127.0.0.1", port)))
+        first = random.SystemRandom().randrange(12_000, 32_000)
+        with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
+            for port in range(first, first + count):
+                stack.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind(("127.0.0.1", port))
+                socket.create_server(("127.0.0.1", port)).close()
+            atexit.register(stack.pop_all().close)
             return first
     raise RuntimeError("no free ports")
 
