@@ -35,7 +35,7 @@ type Answer struct {
 // expire, or 0 if there are none. It changes when a permit changes hands, and also when one is renewed.
 func (a *Answer) permitExpiries() time.Duration {
 	for _, g := range a.Gates {
-		if g.Algorithm == api.AlgorithmConcurrency && g.RetryAfterMS > 0 && !g.Closed {
+		if wire.AlgorithmNamed(g.Algorithm).Traits().Permits && g.RetryAfterMS > 0 && !g.Closed {
 			return 2*time.Duration(a.Commit.TimeNS) + time.Duration(g.RetryAfterMS+g.ResetAfterMS)*time.Millisecond
 		}
 	}

@@ -221,6 +221,7 @@ test("a key or cost may read a body that no parser will provide", async (t) => {
     [200, "application/jsonl", "{}\n{}\n"],
     [500, "Application/JSON; charset=utf-8", "{}"],
     [500, "application/vnd.api+json", "{}"],
+    [500, "application/x-amz-json-1.1", "{}"],
     [500, "application/x-www-form-urlencoded", "a=1"],
   ]) {
     for (const listener of [...early, late]) {

@@ -89,6 +89,13 @@ def test_the_default_limit_keeps_the_policy_whichever_request_is_first(endpoints
     assert user.get("/").status_code == 200
 
 
+def test_a_rare_route_with_a_higher_rate_cannot_take_the_policy_from_a_busy_site(endpoints, policy):
+    user = unmapped_login(endpoints, policy(1000), "10/second")
+    assert {user.get("/").status_code for _ in range(100)} == {200}
+    assert [user.get("/login").status_code for _ in range(2)] == [500, 429]
+    assert user.get("/").status_code == 200
+
+
 @pytest.mark.parametrize("order", [1, -1])
 @pytest.mark.parametrize("pair", [("10/second", "500/hour"), ("5/minute", "9/2 minutes"), ("60/minute", "1/second")])
 def test_the_highest_rate_keeps_the_policy(endpoints, policy, pair, order):

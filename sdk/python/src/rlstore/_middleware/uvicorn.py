@@ -8,8 +8,8 @@ import asyncio
 
 PERMISSIVE_PROXY = (
     "uvicorn trusts every proxy, so anyone can bypass a limit by forging X-Forwarded-For; set --forwarded-allow-ips to "
-    "your proxies' network, such as 10.0.0.0/8, or on a Unix socket have the proxy overwrite the header, or pass a key "
-    "function (see docs/client-ip.md)"
+    "your proxies' network, such as 10.0.0.0/8 or 127.0.0.1, or on a Unix socket have the proxy overwrite the header "
+    "(see docs/client-ip.md)"
 )
 
 _STRANGERS = ("192.0.2.251", "198.51.100.1")  # documentation addresses, which no real proxy has
