@@ -52,6 +52,7 @@ func TestTheImageRunsAHealthyNode(t *testing.T) {
 	bin, err := process.Build("cmd/rlstore")
 	testutil.Must(t, err)
 	must(exec.Command("cp", bin, stage+"/out/rlstore"))
+	testutil.DependOn(t, "../../../deploy/package")
 	list := exec.Command("deploy/package/licenses.sh", stage+"/out/rlstore")
 	list.Dir = "../../.."
 	licenses := must(list)

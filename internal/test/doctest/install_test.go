@@ -19,6 +19,7 @@ func TestTheManualInstallsFromAGitURL(t *testing.T) {
 	t.Parallel()
 	root, err := filepath.Abs("../../..")
 	testutil.Must(t, err)
+	testutil.DependOn(t, root+"/go.mod")
 	// A new repository has the changes that are not committed yet, too. The other modules come from this machine's cache.
 	script := `
 export GOPROXY=file://$(go env GOMODCACHE)/cache/download,$(go env GOPROXY) GOCACHE=$(go env GOCACHE)
