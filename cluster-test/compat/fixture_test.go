@@ -57,13 +57,13 @@ type fixture struct{ reservation, permit, token, revokedToken any }
 func fill(t *testing.T, n *process.Node) (f fixture) {
 	mustCall(t, n, "PUT /v1/policies/api?reason=first", `{"limits": [{"rate": 1, "per": "8760h", "burst": 5}]}`)
 	for name, document := range policies {
-		mustCall(t, n, "PUT /v1/policies/"+name, document)
+		mustForce(t, n, "PUT /v1/policies/"+name, document)
 	}
 	for _, override := range []string{
 		`{"key": "vip:*", "limits": [{"name": "calls", "rate": 1, "per": "8760h", "burst": 100}], "reason": "paid"}`,
 		`{"key": "trial", "limits": [{"name": "calls", "rate": 1, "per": "8760h", "burst": 20}], "ttl": "24h"}`,
 	} {
-		mustCall(t, n, "PUT /v1/policies/api/overrides", override)
+		mustForce(t, n, "PUT /v1/policies/api/overrides", override)
 	}
 	for _, b := range buckets {
 		answer := mustCall(t, n, "POST /v1/take", fmt.Sprintf(`{%s, "cost": %d}`, b.key, b.cost))
@@ -173,6 +173,19 @@ func call(t *testing.T, n *process.Node, token any, route, body string) (status 
 		testutil.Must(t, decoder.Decode(&answer))
 	}
 	return res.StatusCode, answer
+}
+
+// mustForce forces an edit only if the node asks for that, because releases before 0.16.0 lack the parameter.
+func mustForce(t *testing.T, n *process.Node, route, body string) {
+	t.Helper()
+	status, answer := call(t, n, rootToken, route, body)
+	if status/100 == 2 {
+		return
+	}
+	if answer["code"] == "needs-force" {
+		route += "?force=true"
+	}
+	mustCall(t, n, route, body)
 }
 
 // mustCall repeats a request that was not applied for lack of a leader, as happens when the machine stalls.

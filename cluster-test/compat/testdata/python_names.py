@@ -25,9 +25,11 @@ def show(path: str, value: object) -> None:
 
 
 # Mocks replace the libraries that any version imports, so a bare Python will do. No public name comes from them.
-limits = ("limits", "limits.errors", "limits.storage", "limits.storage.base")
-for module_name in ("flask", "h11", "httpx", *limits, "werkzeug.wsgi"):
-    sys.modules[module_name] = MagicMock(Storage=type("Storage", (), {}))
+limits = ("limits", "limits.errors", "limits.limits", "limits.storage", "limits.storage.base")
+werkzeug = ("werkzeug.exceptions", "werkzeug.routing", "werkzeug.wsgi")
+base_classes = {name: type(name, (), {}) for name in ("HTTPException", "RoutingException", "Storage")}
+for module_name in ("flask", "h11", "httpx", *limits, *werkzeug):
+    sys.modules[module_name] = MagicMock(**base_classes)
 sys.path.insert(0, sys.argv[1])
 package = importlib.import_module("rlstore")
 public = [m.name for m in pkgutil.iter_modules(package.__path__, "rlstore.") if "._" not in m.name]
