@@ -31,7 +31,6 @@ type bucket struct {
 	Histories      []history
 	HistoryProblem *api.Problem
 	HistoryGaps    []string // see [api.UsageList.Incomplete]
-	HasOverflow    bool     // the histories may lack tokens that were charged to overflow buckets
 
 	changes        []api.PolicyRevision // of the policy, newest first
 	ChangesProblem *api.Problem

@@ -49,10 +49,7 @@ func (b *bucket) loadHistory(req *pageRequest, key string) {
 	byLimit := map[string][]usageRow{}
 	for _, u := range newUsageRows(list.Usage, b.policy, limits) {
 		keeps := func(l api.Limit) bool { return l.Name == u.LimitName && l.Keep > 0 }
-		switch {
-		case u.Overflow:
-			b.HasOverflow = true
-		case u.WindowStart != nil && slices.ContainsFunc(limits, keeps):
+		if u.WindowStart != nil && slices.ContainsFunc(limits, keeps) {
 			byLimit[u.LimitName] = append(byLimit[u.LimitName], u)
 		}
 	}
