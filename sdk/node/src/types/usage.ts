@@ -57,7 +57,7 @@ export interface UsageList {
   total: number;
   /** The cutoff time of this listing. Only set with `endedAfter` or `endedBy`. */
   endedBy?: Date;
-  /** Reasons why a key's rows may be missing or too low. With `endedAfter` or `endedBy`, the call throws instead. */
+  /** Reasons why a key's rows may be missing or too low. With `endedAfter` or `endedBy`, an outage throws instead. */
   incomplete?: string[];
 }
 
