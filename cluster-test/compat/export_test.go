@@ -77,6 +77,10 @@ func checkExport(t *testing.T, old *version, logStore string) {
 	} {
 		testutil.Equal(t, key, fmt.Sprint(mustCall(t, to, "POST /v1/peek", "{"+key+"}")["remaining"]), want)
 	}
+	for _, key := range []string{"omits", "renames"} {
+		take := mustCall(t, to, "POST /v1/take", fmt.Sprintf(`{"policy": "several", "key": %q, "cost": 49}`, key))
+		testutil.Equal(t, "the take of "+key, fmt.Sprint(take["allowed"], take["remaining"]), "true1")
+	}
 
 	wantScriptError(t, nil, "must not change", "--export-only", filepath.Join(n.Dir, "groups", "out"), n.Dir)
 	testutil.Equal(t, "the old directory is unchanged", maps.Equal(readTree(t, n.Dir), files), true)
@@ -156,8 +160,15 @@ func fillLog(t *testing.T, n *process.Node) {
 		"steady":    `{"rate": 10, "per": "1s", "burst": 1000000}`,
 		"brief":     `{"algorithm": "fixed_window", "rate": 5, "per": "3s"}, {"rate": 5, "per": "3s"}`,
 		"deleted":   `{"rate": 1, "per": "8760h"}`,
+		"several": `{"name": "a", "rate": 1, "per": "1s"}, {"name": "b", "rate": 2, "per": "1h"},
+			{"name": "c", "algorithm": "sliding_window", "rate": 3, "per": "1h"},
+			{"name": "d", "algorithm": "fixed_window", "rate": 4, "per": "month"}`,
 	} {
 		mustCall(t, n, "PUT /v1/policies/"+name, `{"limits": [`+limits+`]}`)
+	}
+	for key, name := range map[string]string{"omits": "a", "renames": "other"} {
+		mustCall(t, n, "PUT /v1/policies/several/overrides",
+			fmt.Sprintf(`{"key": %q, "limits": [{"name": %q, "rate": 50, "per": "1s"}]}`, key, name))
 	}
 	mustCall(t, n, "PUT /v1/policies/names/overrides",
 		`{"key": "a*b", "limits": [{"name": "pool", "rate": 1, "per": "8760h", "burst": 50}]}`)

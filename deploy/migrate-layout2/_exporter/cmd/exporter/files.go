@@ -83,7 +83,7 @@ func (e *export) write(dir string) error {
 
 		for i, o := range overrides {
 			ttl := api.Duration((o.ExpiresInMS + 999) / 1000 * 1e9) // whole seconds, rounded up
-			limits := e.renameLimits(p.Name, o.Limits)
+			limits := liftOmitted(e.renameLimits(p.Name, o.Limits), p.Limits)
 			overrides[i] = api.Override{Key: o.Key, Limits: limits, Reason: o.Reason, TTL: ttl}
 		}
 		for i, part := range slices.Collect(slices.Chunk(overrides, overridesPerFile)) {
@@ -107,6 +107,28 @@ func (e *export) renameLimits(policy string, limits []api.Limit) []api.Limit {
 				"policy %s: the limit %s is now named %s, because only a pool's limits may start with 'pool'",
 				policy, l.Name, limits[i].Name))
 		}
+	}
+	return limits
+}
+
+// liftOmitted returns an override's limits and, with unreachable numbers, the limits of the policy that it omits. The
+// old override replaced those, but today they would apply.
+func liftOmitted(limits, ofPolicy []api.Limit) []api.Limit {
+	const unreachable = 1_000_000_000_000
+	for _, l := range ofPolicy {
+		if slices.ContainsFunc(limits, func(own api.Limit) bool { return own.Name == l.Name }) {
+			continue
+		}
+		switch {
+		case l.Max > 0:
+			l.Max = unreachable
+		case l.Per == api.Month:
+			l.Rate = unreachable
+		default:
+			l.Rate = min(unreachable, int64(l.Per)) // at most one token per nanosecond
+		}
+		l.Burst = 0 // follows the rate
+		limits = append(limits, l)
 	}
 	return limits
 }
