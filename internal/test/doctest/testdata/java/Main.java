@@ -16,7 +16,7 @@ public class Main {
     var decision = takes.take(new TakeRequest().policy("api").key("alice"), null, null, null);
 
     var override = new OverrideDocument().key("eve").action(OverrideDocument.ActionEnum.DENY);
-    policies.overridePut("api", override, null, null, null, null, null, null);
+    policies.overridePut("api", override, null, null, null, null, null, null, null);
 
     long large = 1L << 40;
     var expiry = new CreditRequestExpiresAt(java.time.Instant.now().plusSeconds(3600).toString());
