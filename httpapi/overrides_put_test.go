@@ -125,7 +125,7 @@ func TestAChangeThatCannotApplyIsInvalid(t *testing.T) {
 		for limits, want := range map[string]string{
 			`{"name":"brust","rate":5}`:   "use burst or month",
 			`{"rate":5}`:                  "say which limit",
-			`{"rate":0}`:                  "merge only changes named limits",
+			`{"rate":0}`:                  "say which limit",
 			`{"name":"burst"}`:            "changes nothing",
 			`{"name":"month","burst":5}`:  "only token_bucket",
 			`{"name":"burst","rate":"?"}`: "rate",

@@ -25,7 +25,7 @@ func TestEditOverrides(t *testing.T) {
 	wantResponse(t, node.get("/v1/policies/api/revisions"), 200, `"overrides-edited"`, `"set":3`, `"reason":"import"`)
 	wantFields(t, node.post("/v1/take", `{"policy":"api","key":"10.0.0.2"}`), 200, `{"source":"override"}`)
 	wantFields(t, node.post("/v1/explain", `{"policy":"api","key":"10.0.0.1"}`), 200,
-		`{"passes":false,"override":{"key":"","network":"10.0.0.1/32","limits":[{"rate":0}]}}`)
+		`{"passes":false,"override":{"key":"","network":"10.0.0.1/32","action":"deny"}}`)
 
 	after := decodeInto[api.OverrideList](t, node.get(overridesPath+"?limit=2")).After
 	wantFields(t, node.get(overridesPath+"?after="+url.QueryEscape(after)), 200,
@@ -57,7 +57,7 @@ func TestEditOverrides(t *testing.T) {
 		"delete":[{"network":"10.0.0.1"}]}`), 200, `{"updated":1,"deleted":1}`)
 	wantProblem(t, node.do("DELETE", overridesPath+"?key=10.0.0.0/8", ""), api.NotFound, "?network=")
 	wantResponse(t, node.do("DELETE", overridesPath+"?network=10.0.0.0/8", ""), 204)
-	wantFields(t, node.get(overridesPath), 200, `{"total":1,"overrides":[{"key":"k","limits":[{"rate":0}]}]}`)
+	wantFields(t, node.get(overridesPath), 200, `{"total":1,"overrides":[{"key":"k","action":"deny"}]}`)
 }
 
 func TestAListOfOverridesCanBeFiltered(t *testing.T) {

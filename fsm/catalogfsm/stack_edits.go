@@ -20,7 +20,7 @@ import (
 //	limits                 adds them to the contract         allow, deny
 //	temporary limits       replaces those limits' boosts     nothing
 //	an action              covers the other layers           see [draft.putAction]
-//	an entry of a file     sets exactly that layer           what else a file has set
+//	an entry of a file     sets exactly that layer           what else a file has set; with another plan, the contract
 
 // draft is the stack of one target during an edit.
 type draft struct {
@@ -118,6 +118,9 @@ func (p *Policy) put(old *override, doc api.Override, expires uint64) (*override
 	d := p.draftOf(doc.ID(), old)
 	doc.FromFile = doc.FromFile && expires == 0
 	if doc.FromFile {
+		if plan := d.first(planRank).assignment().Plan; plan != "" && doc.Plan != "" && doc.Plan != plan {
+			d.dropRanks(contractRank)
+		}
 		d.drop(isFromFile)
 	}
 	switch {
@@ -265,6 +268,9 @@ func (p *Policy) remove(old *override, id api.OverrideID, revision uint64) (_ *o
 	case id.Kind == api.KindPlan:
 		d.layers = nil
 	case id.Kind == api.KindFile:
+		if plan := d.first(planRank).assignment(); plan.Plan != "" && plan.FromFile {
+			d.dropRanks(contractRank) // it ends with its plan
+		}
 		d.drop(isFromFile)
 	case id.Kind != "":
 		d.drop(func(layer *override) bool { return layer.layerKind() == id.Kind })

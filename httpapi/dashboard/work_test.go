@@ -98,7 +98,7 @@ func (n *countingNode) ScanUsage(ctx context.Context, policy, key string) (fsm.U
 
 func TestTheUsageOfOneKeyReadsNoOtherKey(t *testing.T) {
 	n := newCountingNode(t)
-	wantInOrder(t, n.mustSend("GET", "/v1/usage?policy=p1&key=k7&window=all", ""), `"(overflow)"`, `"k7"`)
+	wantInOrder(t, n.mustSend("GET", "/v1/usage?policy=p1&key=k7&window=all", ""), `"k7"`, `"incomplete"`)
 	testutil.Equal(t, "the rows that were read", n.rows, 2)
 }
 

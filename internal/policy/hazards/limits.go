@@ -11,7 +11,7 @@ import (
 // Counts of a shorter period than this are soon gone anyway, so an edit may refill them.
 const longPeriod = api.Duration(time.Hour)
 
-// Until the cluster is finalized, an override must not turn a limit with at least this period into a short one.
+// An override must not turn a limit with at least this period into a short one.
 const quotaPeriod = api.Duration(24 * time.Hour)
 
 func lasts(l api.Limit, period api.Duration) bool { return l.Per == api.Month || l.Per >= period }

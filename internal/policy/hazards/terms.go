@@ -29,6 +29,7 @@ func ofChanges(stored Stored, o *api.Override) (list []Hazard) {
 	before := stored.limitsOf(parts[0], id)
 	isList := !formats.Terms.In(stored.Format) && overrides.IsWholeList(p, o, stacks, before)
 	own := overrides.Of(stored.own(id))
+	list = returningLimits(stored, o, before)
 	isUnchanged := true
 	for _, change := range o.Limits {
 		hasChange := func(layer *api.Override) bool {
@@ -44,6 +45,9 @@ func ofChanges(stored Stored, o *api.Override) (list []Hazard) {
 		}
 		isUnchanged = false
 		switch i := slices.IndexFunc(current, hasName(change.Name)); {
+		case i >= 0 && missesAnonymous(stored, o, change, before):
+			list = append(list, hazard("anonymous takes of %s have no limit %q, so the change wouldn't limit them; "+
+				"they have %s", id, change.Name, describe.Limits(before)))
 		case i >= 0:
 			list = append(list, ofChange(stored, id, current[i], change)...)
 		case isList:
@@ -55,9 +59,40 @@ func ofChanges(stored Stored, o *api.Override) (list []Hazard) {
 		}
 	}
 	if isUnchanged {
-		return nil
+		return list
 	}
 	return append(list, hiddenBoost(stored, o, overrides.Decider(stacks))...)
+}
+
+// missesAnonymous reports whether o seems to be meant for anonymous callers, whose limits lack the one that a change
+// names. A write that also names a limit which only they have is meant for both parts of the policy.
+func missesAnonymous(stored Stored, o *api.Override, change api.Limit, limits []api.Limit) bool {
+	p := stored.Policy
+	isOnlyAnonymous := func(l api.Limit) bool {
+		return policy.LimitNamed(p, l.Name) != nil && !slices.ContainsFunc(p.Limits, hasName(l.Name))
+	}
+	return formats.Terms.In(stored.Format) && policydoc.PartsFor(p, o.ID())[0] != p &&
+		!slices.ContainsFunc(limits, hasName(change.Name)) && !slices.ContainsFunc(o.Limits, isOnlyAnonymous)
+}
+
+// returningLimits finds the limits that a list from before format 11 omits, and that would apply again under the
+// contract which a file puts in its place. now has the limits of the list's keys.
+func returningLimits(stored Stored, o *api.Override, now []api.Limit) []Hazard {
+	p, id := stored.Policy, o.ID()
+	if !o.FromFile || !formats.Terms.In(stored.Format) || overrides.Find(stored.own(id), api.KindContract) == nil {
+		return nil
+	}
+	var names []string
+	for _, l := range overrides.Shape(p, policydoc.PartsFor(p, id)[0], beneathFile(stored.Covering(id), id)) {
+		if !slices.ContainsFunc(now, hasName(l.Name)) && !slices.ContainsFunc(o.Limits, hasName(l.Name)) {
+			names = append(names, l.Name)
+		}
+	}
+	if names == nil {
+		return nil
+	}
+	return []Hazard{hazard("%s has custom limits from before format 11 that omit %s, which the file's contract would "+
+		"bring back; list each limit in the entry, with a very high rate if it is unwanted", id, describe.And(names))}
 }
 
 func hasName(name string) func(api.Limit) bool {
@@ -128,7 +163,7 @@ func ofChange(stored Stored, id api.OverrideID, old, change api.Limit) []Hazard 
 	case isBilled(old) && (next.Algorithm != old.Algorithm || next.Per != old.Per):
 		return []Hazard{hazard("%s would lose its billed quota (%s), because the change has another period or "+
 			"algorithm; omit both, or add a limit with another name", id, describe.Limits([]api.Limit{old}))}
-	case losesQuota && !isBilled(old) && !hasTerms:
+	case losesQuota:
 		return []Hazard{hazard("%s would lose its quota (%s), because the change has a short period; "+
 			"omit per, or add a limit with another name", id, describe.Limits([]api.Limit{old}))}
 	case old.Overage && overrides.OmitsOverage(change) && hasTerms:

@@ -48,7 +48,7 @@ func IsUnnamedPair(p *api.Policy, changes []api.Limit) bool {
 }
 
 // readChanges reads the limits of a contract or a boost. Each has only the fields that the document sets, plus its
-// name. With per or max, it also has its algorithm. It returns nil if the list stands for a deny.
+// name. With per or max, it also has its algorithm.
 func (c *checker) readChanges(list *yaml.Node, id api.OverrideID) (changes []api.Limit) {
 	parts := PartsFor(cmp.Or(c.policy.get(), new(api.Policy)), id)
 	if len(list.Content) == 1 && findField(list.Content[0], "name") == nil {
@@ -70,7 +70,7 @@ func (c *checker) readChanges(list *yaml.Node, id api.OverrideID) (changes []api
 }
 
 // readUnnamedChange reads a change to the only limit. If the other part of the policy has a similar limit with another
-// name, it returns a change for each. It returns nil for the rate 0 among several limits, which denies all takes.
+// name, it returns a change for each.
 func (c *checker) readUnnamedChange(n *yaml.Node, id api.OverrideID, parts []*api.Policy) []api.Limit {
 	const path = "limits[0]"
 	var names []string
@@ -84,11 +84,8 @@ func (c *checker) readUnnamedChange(n *yaml.Node, id api.OverrideID, parts []*ap
 	before := len(c.errs)
 	if len(names) != 1 {
 		change := c.readChange(n, path, soleLimit, parts)
-		switch {
-		case names == nil, slices.Contains(names, soleLimit), len(c.errs) > before:
-		case change.States("rate") && !change.Overage && !change.Credits && change.Enforcement == "":
-			return nil
-		case !policy.IsComplete(change):
+		isAmbiguous := names != nil && !slices.Contains(names, soleLimit) && !policy.IsComplete(change)
+		if isAmbiguous && len(c.errs) == before {
 			c.errorf(n, path+".name", "missing; say which limit changes: %s", describe.Or(names))
 		}
 		return []api.Limit{change}
@@ -106,6 +103,17 @@ func (c *checker) readUnnamedChange(n *yaml.Node, id api.OverrideID, parts []*ap
 		changes = append(changes, second)
 	}
 	return changes
+}
+
+// standsForDeny reports whether a list is one unnamed change with the rate 0, and nothing that would serve a take.
+func standsForDeny(list *yaml.Node) bool {
+	if len(list.Content) != 1 || findField(list.Content[0], "name") != nil {
+		return false
+	}
+	var trial checker // with no policy, so that the change inherits nothing
+	change := trial.readChange(list.Content[0], "", soleLimit, nil)
+	return len(trial.errs) == 0 && change.States("rate") && !change.Overage && !change.Credits &&
+		change.Enforcement == ""
 }
 
 // readChange reads a change to the limit with a name.

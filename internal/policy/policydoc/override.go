@@ -242,8 +242,9 @@ func (c *checker) readOverrideEffect(n *yaml.Node, fields fieldMap, id api.Overr
 	if list == nil || list.Kind != yaml.SequenceNode || len(list.Content) == 0 || len(list.Content) > policy.MaxLimits {
 		return c.readRequiredLimits(n, "", fields), "" // it says what is wrong
 	}
-	if changes := c.readChanges(list, id); changes != nil {
-		return changes, ""
+	merges := fields["merge"] != nil && new(checker).readBool(fields["merge"], "") // and so keeps the limit's credits
+	if !merges && standsForDeny(list) {
+		return nil, api.ActionDeny
 	}
-	return nil, api.ActionDeny
+	return c.readChanges(list, id), ""
 }

@@ -72,7 +72,8 @@ func (c *checker) appendPermanent(d *Doc, n *yaml.Node, offset int, lines map[ap
 			o.Merge = false
 			id := o.ID()
 			if first, ok := lines[id]; ok {
-				c.errorf(item, "", "duplicate override for %s, also defined on line %d", quote(id.String()), first)
+				c.errorf(item, "", "duplicate override for %s, also defined on line %d; a file sets one layer of "+
+					"each key, so define a plan for terms that need more", quote(id.String()), first)
 			} else {
 				lines[id] = item.Line
 			}

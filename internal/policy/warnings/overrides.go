@@ -35,7 +35,7 @@ func ofWrite(p *api.Policy, c Change) []Warning {
 		return []Warning{warn("%s keeps its longer %s", safetext.Line(c.ID.String()), describe.Layer(c.Stored)).
 			remedy("to shorten that, lift it first")}
 	}
-	list := slices.Concat(lostBillingDay(c), neighbors(p.Name, c))
+	list := slices.Concat(lostBillingDay(c), coveringBoosts(p.Name, c), neighbors(p.Name, c))
 	if old := overrides.Find(c.Old, api.KindPlan); old != nil && c.New.FromFile && c.New.Plan != "" && !old.FromFile {
 		list = append(list, warn("the file replaces the plan %s that someone else gave %s", old.Plan, c.ID))
 	}
@@ -78,6 +78,26 @@ func lostBillingDay(c Change) []Warning {
 	}
 	return []Warning{warn("the months of %s no longer start on day %d", c.ID, c.Day).
 		remedy("to keep that day, add starts_on: %d to the file", c.Day)}
+}
+
+// coveringBoosts warns if a boost keeps a new contract from having its effect for now.
+func coveringBoosts(policyName string, c Change) []Warning {
+	if policy.KindOf(c.New) != api.KindContract {
+		return nil
+	}
+	isChanged := func(l api.Limit) bool {
+		return slices.ContainsFunc(c.New.Limits, func(change api.Limit) bool { return change.Name == l.Name })
+	}
+	for _, layer := range overrides.Of(c.Stored) {
+		if layer.Kind == api.KindBoost && slices.ContainsFunc(layer.Limits, isChanged) {
+			removal := c.ID
+			removal.Kind = api.KindBoost
+			return []Warning{warn("%s still has the %s", safetext.Line(c.ID.String()), describe.Layer(layer)).
+				remedy("to end that now, remove the boost").
+				command("to end it now, run: %s", describe.RemoveCommand(policyName, removal))}
+		}
+	}
+	return nil
 }
 
 // neighbors warns if a ban or other overrides keep a change from having its effect.

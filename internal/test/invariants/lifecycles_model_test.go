@@ -296,7 +296,10 @@ func (l *layers) uncover(matches func(cover) bool) { l.covers = slices.DeleteFun
 
 // putFile stores a file's entry, which has one of plan, contract and action.
 func (l *layers) putFile(plan string, contract map[string]amendment, action string) {
-	l.remove("file")
+	if plan != "" && l.plan.name != "" && plan != l.plan.name {
+		l.endContract()
+	}
+	l.dropFileLayer()
 	switch {
 	case plan != "":
 		l.plan = assigned{name: plan, isFromFile: true}
@@ -321,15 +324,22 @@ func (l *layers) remove(what string) {
 	case "ban":
 		l.isBanned = false
 	case "file":
-		l.uncover(func(c cover) bool { return c.isFromFile })
 		if l.plan.isFromFile {
-			l.plan = assigned{}
-		}
-		if l.contractIsFromFile {
 			l.endContract()
 		}
+		l.dropFileLayer()
 	default:
 		l.uncover(func(c cover) bool { return c.action == what })
+	}
+}
+
+func (l *layers) dropFileLayer() {
+	l.uncover(func(c cover) bool { return c.isFromFile })
+	if l.plan.isFromFile {
+		l.plan = assigned{}
+	}
+	if l.contractIsFromFile {
+		l.endContract()
 	}
 }
 

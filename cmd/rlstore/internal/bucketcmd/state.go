@@ -184,8 +184,8 @@ func writeReasons(ctx context.Context, w io.Writer, c *client.Client, s api.Stat
 		if x.Ban != nil {
 			fmt.Fprintf(w, "The key %q is banned. %s\n", b.Key, liftAdvice(&x))
 		} else if name := closedLimit(&x); name != "" && x.Source != api.SourceOverride {
-			fmt.Fprintf(w, "The plan of %q gives limit %s the rate 0, so waiting doesn't help. "+
-				"That limit doesn't deny takes that cost nothing of it.\n", b.Key, name)
+			fmt.Fprintf(w, "The %s of %q gives limit %s the rate 0, so waiting doesn't help. "+
+				"That limit doesn't deny takes that cost nothing of it.\n", closedBy(&x), b.Key, name)
 		}
 		for _, l := range x.Limits {
 			if text := earlierUseText(&x, l); text != "" && b.Used != nil {

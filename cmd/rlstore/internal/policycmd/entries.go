@@ -42,9 +42,12 @@ func hasUnknownOwner(o *api.Override) bool {
 }
 
 // exportedLayer returns the layer of a stack that a saved file lists, or nil. A deny that no file has set is usually a
-// suspension, which the file would bring back after it has been lifted.
+// suspension, and a contract ends with the plan beneath it. The file would bring both back after they have ended.
 func exportedLayer(stack *api.Override) *api.Override {
-	isAdoptable := func(o *api.Override) bool { return hasUnknownOwner(o) && o.Action != api.ActionDeny }
+	hasPlan := overrides.Find(stack, api.KindPlan) != nil
+	isAdoptable := func(o *api.Override) bool {
+		return hasUnknownOwner(o) && o.Action != api.ActionDeny && (o.Limits == nil || !hasPlan)
+	}
 	return cmp.Or(firstLayer(stack, isFromFile), firstLayer(stack, isAdoptable))
 }
 
@@ -104,6 +107,19 @@ func (f fileEntries) replacedBy(entry, stack *api.Override) *api.Override {
 		staysOnTop := o.Action != "" && overrides.IsTemporary(o)
 		return isFromFile(o) || policy.KindOf(o) == policy.KindOf(entry) && !staysOnTop
 	})
+}
+
+// endedContracts returns the targets whose contracts end, because changes replace or remove the plans beneath them.
+func (f fileEntries) endedContracts(changes []warnings.Change) (names []string) {
+	stacks := byID(f.stored)
+	for _, c := range changes {
+		plan, contract := overrides.Find(c.Old, api.KindPlan), overrides.Find(stacks[c.ID], api.KindContract)
+		endsPlan := plan != nil && (c.New == nil || c.New.Plan != "" && c.New.Plan != plan.Plan)
+		if f.hasLayers && endsPlan && hasUnknownOwner(contract) {
+			names = append(names, c.ID.String())
+		}
+	}
+	return names
 }
 
 // fulfills reports whether a layer, which may be nil, needs no change to match an entry.

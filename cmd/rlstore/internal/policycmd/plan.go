@@ -15,6 +15,8 @@ import (
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/policy/policydoc"
 	"github.com/rlstore/rlstore/internal/policy/warnings"
+	"github.com/rlstore/rlstore/internal/util/safetext"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // plan is what it takes to make the cluster match the files. diff prints it, and apply carries it out.
@@ -114,12 +116,13 @@ func byID(list []api.Override) map[api.OverrideID]*api.Override {
 // limit. o may be nil.
 func isDrift(o *api.Override) bool { return hasUnknownOwner(o) && o.Action == api.ActionAllow }
 
-// drift returns the overrides that docs[i] doesn't list, and that [isDrift] accepts.
+// drift returns the overrides that [isDrift] accepts, and that no entry of docs[i] adopts or replaces.
 func (p *plan) drift(i int) (ids []api.OverrideID) {
 	listed := byID(p.docs[i].Overrides)
 	for j := range p.stored[i] {
 		o := overrides.Permanent(&p.stored[i][j])
-		if isDrift(o) && listed[o.ID()] == nil {
+		entry := listed[p.stored[i][j].ID()]
+		if isDrift(o) && (entry == nil || entry.Action == "" && formats.Terms.In(p.format)) {
 			ids = append(ids, o.ID())
 		}
 	}
@@ -159,6 +162,10 @@ func (p *plan) warn(w io.Writer) (mustConfirm string, mayUndo bool) {
 			warnAboutUndoneOverrides(w, &p.before[i], &d, p.overrides[i])
 		}
 		warnAboutOverrides(w, &d.Policy, p.affectedOverrides(i))
+		if ended := p.entries(i).endedContracts(p.overrides[i]); ended != nil {
+			fmt.Fprintf(w, "warning: policy %s: these contracts end with their plans: %s\n",
+				d.Policy.Name, safetext.Line(describe.Some(ended)))
+		}
 		noteWhatStays(w, p.entries(i))
 		p.noteDrift(w, i)
 	}

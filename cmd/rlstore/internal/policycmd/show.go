@@ -97,7 +97,7 @@ func newGet(a *cli.App) *cobra.Command {
 		}),
 	}
 	cmd.Flags().BoolVar(&withOverrides, "overrides", false,
-		"also list each key's override from a file, or else its permanent allow or its contract")
+		"also list each key's override from a file, or else its permanent allow, or its contract if it has no plan")
 	return cmd
 }
 
