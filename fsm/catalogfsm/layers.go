@@ -157,11 +157,6 @@ func (t *overrideTable) billingDay(id api.OverrideID) int64 {
 	return 0
 }
 
-// baseOf returns the layer whose limits a key has. If its own stack has only temporary actions, that is in a wider one.
-func (t *overrideTable) baseOf(key string) *override {
-	return t.matchIf(key, func(o *override) bool { return o.base() != nil }).base()
-}
-
 // replacedBy returns the layers of o that its successor has lost, and that someone may miss. o may be nil.
 func (o *override) replacedBy(next *override, now uint64) (lost []api.Override) {
 	for old := range o.layers() {
