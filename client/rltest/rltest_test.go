@@ -212,7 +212,7 @@ func TestAnOutageBeginsAndEndsWithTheNextTake(t *testing.T) {
 func TestErrorsNameTheRemedyInGo(t *testing.T) {
 	s := rltest.New(t, policies)
 	c := s.Client()
-	o := api.Override{Key: "k", Limits: []api.Limit{{Rate: 0, Per: api.Duration(time.Second)}}}
+	o := api.Override{Key: "k", Limits: []api.Limit{{Rate: 0, Per: api.Duration(time.Hour)}}}
 	_, err := c.PutOverride(t.Context(), "api", o)
 	testutil.Contains(t, "a rate of 0", fmt.Sprint(err), "api.ActionDeny")
 	o.Limits[0].Rate = 5

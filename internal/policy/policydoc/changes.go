@@ -157,8 +157,8 @@ func (c *checker) readChange(n *yaml.Node, path, name string, parts []*api.Polic
 	case len(c.errs) > before:
 	case l == api.Limit{Name: name}:
 		c.errorf(n, path, "this changes nothing; add a field, as in {name: %s, rate: 500}", name)
-	case l == api.Limit{Name: name, Algorithm: base.Algorithm, Per: base.Per} && !has("algorithm"):
-		c.errorf(n, path+".rate", "missing, so this changes nothing. To allow nothing, use the action deny "+
+	case has("per") && l == api.Limit{Name: name, Algorithm: l.Algorithm, Per: l.Per}:
+		c.errorf(n, path+".rate", "missing; a period needs its rate. To allow nothing, use the action deny "+
 			"(in Go: api.ActionDeny, because Go omits a Rate of 0)")
 	}
 	return l
