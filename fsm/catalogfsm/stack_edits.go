@@ -118,7 +118,7 @@ func (p *Policy) put(old *override, doc api.Override, expires uint64) (*override
 	d := p.draftOf(doc.ID(), old)
 	doc.FromFile = doc.FromFile && expires == 0
 	if doc.FromFile {
-		if plan := d.first(planRank).assignment().Plan; plan != "" && doc.Plan != "" && doc.Plan != plan {
+		if doc.Plan != "" && doc.Plan != d.first(planRank).assignment().Plan {
 			d.dropRanks(contractRank)
 		}
 		d.drop(isFromFile)

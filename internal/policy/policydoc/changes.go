@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"go.yaml.in/yaml/v3"
 
@@ -98,7 +99,8 @@ func (c *checker) readUnnamedChange(n *yaml.Node, id api.OverrideID, parts []*ap
 	var trial checker // the change needn't fit a part that its keys probably don't use
 	other := others[0]
 	second := trial.readChange(n, path, other.Name, parts)
-	replacesPeriod := second.Per != 0 && other.Keep == 0 && !other.Credits
+	isQuota := other.Keep > 0 || other.Credits || other.Per == api.Month || other.Per >= api.Duration(24*time.Hour)
+	replacesPeriod := second.Per != 0 && !isQuota
 	if len(trial.errs) == 0 && (other.Per == parts[0].Limits[0].Per || replacesPeriod) {
 		changes = append(changes, second)
 	}
@@ -106,14 +108,18 @@ func (c *checker) readUnnamedChange(n *yaml.Node, id api.OverrideID, parts []*ap
 }
 
 // standsForDeny reports whether a list is one unnamed change with the rate 0, and nothing that would serve a take.
-func standsForDeny(list *yaml.Node) bool {
+func (c *checker) standsForDeny(list *yaml.Node) bool {
 	if len(list.Content) != 1 || findField(list.Content[0], "name") != nil {
 		return false
 	}
 	var trial checker // with no policy, so that the change inherits nothing
 	change := trial.readChange(list.Content[0], "", soleLimit, nil)
-	return len(trial.errs) == 0 && change.States("rate") && !change.Overage && !change.Credits &&
-		change.Enforcement == ""
+	if len(trial.errs) > 0 || !change.States("rate") || change.Overage || change.Credits || change.Enforcement != "" {
+		return false
+	}
+	p := c.policy.get()
+	mayInheritCredits := change.Per != 0 && (p == nil || policy.HasCredits(p))
+	return !mayInheritCredits
 }
 
 // readChange reads a change to the limit with a name.
@@ -157,7 +163,7 @@ func (c *checker) readChange(n *yaml.Node, path, name string, parts []*api.Polic
 	case len(c.errs) > before:
 	case l == api.Limit{Name: name}:
 		c.errorf(n, path, "this changes nothing; add a field, as in {name: %s, rate: 500}", name)
-	case has("per") && l == api.Limit{Name: name, Algorithm: l.Algorithm, Per: l.Per}:
+	case has("per") && !has("rate") && !omitsZero:
 		c.errorf(n, path+".rate", "missing; a period needs its rate. To allow nothing, use the action deny "+
 			"(in Go: api.ActionDeny, because Go omits a Rate of 0)")
 	}

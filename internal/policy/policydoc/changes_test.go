@@ -28,8 +28,6 @@ func TestAChangeHasOnlyTheFieldsThatItSets(t *testing.T) {
 		{severalLimits, "{name: m, overage: true}", "{name:m,overage:true}"},
 		{severalLimits, "{name: m, overage: false}", "{name:m,overage:false}"},
 		{severalLimits, "{name: m, per: month}", "{name:m,algorithm:fixed_window,per:month,rate:0}"},
-		{severalLimits, "{name: m, per: month, overage: true}",
-			"{name:m,algorithm:fixed_window,per:month,overage:true}"},
 		{oneLimit, "{rate: 7}", "{name:b,rate:7}"},
 		{withGuests, "{rate: 1,000,000}", "{name:b,rate:1000000},{name:g,rate:1000000}"},
 		{dailyGuests, "{rate: 7}", "{name:b,rate:7}"},
@@ -37,6 +35,8 @@ func TestAChangeHasOnlyTheFieldsThatItSets(t *testing.T) {
 
 		{severalLimits, "{rate: 7}", "error: say which limit changes: s, b, m or c"},
 		{severalLimits, "{name: b}", "error: changes nothing"},
+		{severalLimits, "{name: b, per: 1s, burst: 10}", "error: a period needs its rate"},
+		{severalLimits, "{name: m, per: month, overage: true}", "error: a period needs its rate"},
 		{severalLimits, "{name: b, rate: 1}, {name: b, rate: 2}", "error: duplicate name"},
 		{severalLimits, "{name: s, burst: 1}", "error: only token_bucket"},
 		{severalLimits, "{name: b, overage: true}", "error: fixed_window"},

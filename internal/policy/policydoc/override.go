@@ -243,7 +243,7 @@ func (c *checker) readOverrideEffect(n *yaml.Node, fields fieldMap, id api.Overr
 		return c.readRequiredLimits(n, "", fields), "" // it says what is wrong
 	}
 	merges := fields["merge"] != nil && new(checker).readBool(fields["merge"], "") // and so keeps the limit's credits
-	if !merges && standsForDeny(list) {
+	if !merges && c.standsForDeny(list) {
 		return nil, api.ActionDeny
 	}
 	return c.readChanges(list, id), ""

@@ -47,15 +47,16 @@ func ofWrite(p *api.Policy, c Change) []Warning {
 	return list
 }
 
-// IsUnexpectedLoss reports whether the author of a write may not expect it to end a layer. That is a file's ban, or
-// terms of another kind, which only a plan ends once the cluster is finalized.
+// IsUnexpectedLoss reports whether the author of a write may not expect it to end a layer. That is a file's ban, a
+// deny, or terms of another kind, which only a plan ends once the cluster is finalized.
 func IsUnexpectedLoss(lost, write *api.Override) bool {
 	if overrides.IsBan(lost) {
 		return lost.FromFile
 	}
 	kind := policy.KindOf(write)
 	erasesTerms := kind != api.KindPlan && lost.Action == "" && policy.KindOf(lost) != kind
-	return erasesTerms && !(write.FromFile && lost.FromFile)
+	liftsDeny := lost.Action == api.ActionDeny && write.Action == ""
+	return (erasesTerms || liftsDeny) && !(write.FromFile && lost.FromFile)
 }
 
 // Replaced warns that a write has ended a layer.

@@ -296,7 +296,7 @@ func (l *layers) uncover(matches func(cover) bool) { l.covers = slices.DeleteFun
 
 // putFile stores a file's entry, which has one of plan, contract and action.
 func (l *layers) putFile(plan string, contract map[string]amendment, action string) {
-	if plan != "" && l.plan.name != "" && plan != l.plan.name {
+	if plan != "" && plan != l.plan.name {
 		l.endContract()
 	}
 	l.dropFileLayer()

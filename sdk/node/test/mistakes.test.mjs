@@ -218,6 +218,7 @@ test("a key or cost may read a body that no parser will provide", async (t) => {
     [200, "application/json"],
     [200, "application/x-www-form-urlencoded"],
     [200, "application/x-ndjson", "{}\n{}\n"],
+    [200, 'multipart/related; type="application/json"', "--"],
     [200, "application/jsonl", "{}\n{}\n"],
     [500, "Application/JSON; charset=utf-8", "{}"],
     [500, "application/vnd.api+json", "{}"],

@@ -109,13 +109,16 @@ func (f fileEntries) replacedBy(entry, stack *api.Override) *api.Override {
 	})
 }
 
-// endedContracts returns the targets whose contracts end, because changes replace or remove the plans beneath them.
+// endedContracts returns the targets whose contracts end, because changes give them another plan, or none.
 func (f fileEntries) endedContracts(changes []warnings.Change) (names []string) {
 	stacks := byID(f.stored)
 	for _, c := range changes {
 		plan, contract := overrides.Find(c.Old, api.KindPlan), overrides.Find(stacks[c.ID], api.KindContract)
-		endsPlan := plan != nil && (c.New == nil || c.New.Plan != "" && c.New.Plan != plan.Plan)
-		if f.hasLayers && endsPlan && hasUnknownOwner(contract) {
+		changesPlan := plan != nil
+		if c.New != nil {
+			changesPlan = c.New.Plan != "" && (plan == nil || c.New.Plan != plan.Plan)
+		}
+		if f.hasLayers && changesPlan && hasUnknownOwner(contract) {
 			names = append(names, c.ID.String())
 		}
 	}

@@ -92,7 +92,7 @@ no caller would match the key, a deny would hide the boost, or a ban covers an e
 	o.Register(cmd)
 	cli.RegisterForce(cmd, &o.Force)
 	o.confirmation.Register(cmd)
-	cmd.Flags().BoolVar(&o.merge, "merge", false, "unnecessary, because every --limit changes only its own fields")
+	cmd.Flags().BoolVar(&o.merge, "merge", false, "keep the key's other terms, also before the upgrade is finalized")
 	cmd.Flags().Lookup("merge").Hidden = true
 	cmd.Flags().StringArrayVar(&o.limits, "limit", nil,
 		"a changed `limit`, such as name=burst,rate=500; can be repeated")
@@ -284,7 +284,8 @@ func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args 
 	explain := func(id api.OverrideID) *api.Explanation { // an unnamed change may mean the only limit of an older list
 		var x api.Explanation
 		if c, err := connect(); err == nil {
-			x, _ = c.Explain(cmd.Context(), args[0], cmp.Or(id.Key, id.Network), 1) // the checks report an error
+			part := policydoc.PartsFor(lookUpPolicy(), id)[0]
+			x, _ = c.Explain(cmd.Context(), part.Name, cmp.Or(id.Key, id.Network), 1) // the checks report an error
 		}
 		return &x
 	}

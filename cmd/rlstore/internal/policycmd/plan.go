@@ -163,7 +163,7 @@ func (p *plan) warn(w io.Writer) (mustConfirm string, mayUndo bool) {
 		}
 		warnAboutOverrides(w, &d.Policy, p.affectedOverrides(i))
 		if ended := p.entries(i).endedContracts(p.overrides[i]); ended != nil {
-			fmt.Fprintf(w, "warning: policy %s: these contracts end with their plans: %s\n",
+			fmt.Fprintf(w, "warning: policy %s: these contracts end, because their plans change: %s\n",
 				d.Policy.Name, safetext.Line(describe.Some(ended)))
 		}
 		noteWhatStays(w, p.entries(i))

@@ -92,7 +92,7 @@ function ipIfSentBy(request: NodeRequest, peer: string, hops: string[]): string 
 }
 
 /** Matches forms and JSON documents, but not the types that handlers read as a stream, such as NDJSON. */
-const PARSED_TYPES = /(?<!nd)json(?!l|-?seq|-?lines)|urlencoded/i;
+const PARSED_TYPES = /^[^;]*((?<!nd)json(?!l|-?seq|-?lines)|urlencoded)/i;
 
 /** Express's parsers always create `body`. In Fastify it always exists, and a parser may leave it undefined. */
 function awaitsParser(request: NodeRequest): boolean {
