@@ -71,7 +71,7 @@ func TestWritesOfOverridesWarnAlikeAloneAndInABatch(t *testing.T) {
 		return fmt.Sprintf(`"limits":[{"name":"a","rate":%d,"per":"1s"},{"name":"m","algorithm":"fixed_window","rate":9,"per":"month","keep":1}]`, rate)
 	}
 	for _, c := range []struct {
-		want   string // of the last write, until the cluster is finalized
+		want   string // of the last write; with "replaces", only until the cluster is finalized
 		writes []string
 	}{
 		{"", []string{free, `"plan":"pro"`}},
@@ -88,7 +88,7 @@ func TestWritesOfOverridesWarnAlikeAloneAndInABatch(t *testing.T) {
 		{"this replaces what k had: trial of plan pro", []string{trial, own(6)}},
 		{"this replaces what k had: contract of", []string{own(6), trial}},
 		{"", []string{trial, `"plan":"free","ttl":"1h"`}},
-		{"", []string{`"action":"deny"`, free}},
+		{"what k had: deny", []string{`"action":"deny"`, free}},
 		{"keeps its longer ban", []string{`"action":"ban"`, `"action":"ban","until":"renewal"`}},
 	} {
 		for method, form := range map[string]string{"PUT": `{"key":"k",%s}`, "PATCH": `{"put":[{"key":"k",%s}]}`} {

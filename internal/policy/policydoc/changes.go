@@ -163,7 +163,7 @@ func (c *checker) readChange(n *yaml.Node, path, name string, parts []*api.Polic
 	case len(c.errs) > before:
 	case l == api.Limit{Name: name}:
 		c.errorf(n, path, "this changes nothing; add a field, as in {name: %s, rate: 500}", name)
-	case has("per") && !has("rate") && !omitsZero:
+	case has("per") && !has("rate") && !omitsZero && !l.Overage: // with overage, no rate denies
 		c.errorf(n, path+".rate", "missing; a period needs its rate. To allow nothing, use the action deny "+
 			"(in Go: api.ActionDeny, because Go omits a Rate of 0)")
 	}

@@ -37,7 +37,7 @@ func TestAnEntryMatchesWhatOlderNodesStoredForIt(t *testing.T) {
 		{"the rate 0", one, `[{rate: 0}]`, deny, false},
 		{"the rate 0 in one limit", two, `[{name: a, rate: 0}, {name: b, rate: 9}]`, deny, false},
 		{"only overage", two, `[{name: b, rate: 0, overage: true}]`, deny, true},
-		{"a deny above a plan", one, `[{rate: 0}]`, deny + `,"then":{"plan":"pro"}`, true},
+		{"a deny above a plan", one, `[{name: login, rate: 0}]`, deny + `,"then":{"plan":"pro"}`, true},
 	} {
 		file := "{name: api, limits: " + tt.limits + ", overrides: [{key: k, limits: " + tt.entry + "}]}"
 		docs, errs := policydoc.ParseAll([]byte(file))
