@@ -138,6 +138,23 @@ func TestALeaseFromAnOverflowBucketDoesNotCountAgainstTheKey(t *testing.T) {
 	wantFound(t, check.OverAdmitted, check.Check(r.Input))
 }
 
+func TestATakeCountsWithItsCostForEachLimit(t *testing.T) {
+	r := record(t)
+	r.putPolicy(api.Policy{
+		Name: "small", Mode: "leased", LeaseTTL: api.Duration(time.Second),
+		OnUnavailable: "closed", Enforcement: "enforce",
+		Limits: []api.Limit{{Name: "only", Algorithm: "token_bucket", Rate: 1, Per: api.Duration(time.Hour), Burst: 10}},
+	})
+	hold := wire.NewHoldID("k", [14]byte{5})
+	lease := &check.Op{Kind: wire.Lease, Policy: "small", Key: "k", Cost: 2, Need: 2, Hold: hold[:], TTLMS: 1000}
+	r.decide(lease)
+	r.fromMemory("leased", &check.Op{Kind: wire.Take, Policy: "small", Key: "k", Cost: 2}, api.SourceLease, lease.Answer.Commit)
+	r.send("priced", &check.Op{Kind: wire.Take, Policy: "small", Key: "k", Cost: 23, Costs: map[string]int64{"only": 1}})
+	testutil.Equal(t, "the take is allowed", r.ops["priced"].Answer.Allowed, true)
+	r.Replicas = []*check.Replica{{Entries: r.log}}
+	testutil.Must(t, check.Check(r.Input).Err())
+}
+
 func TestBlocksActionsAndShadowLimitsAreChecked(t *testing.T) {
 	run := func(change func(r *recording)) check.Violations {
 		r := record(t)

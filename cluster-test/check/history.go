@@ -183,6 +183,14 @@ func renews(kind wire.Kind) bool { return kind == wire.RenewPermit || kind == wi
 // ttl is the lifetime of the hold in milliseconds, with the default applied.
 func (op *Op) ttl() int64 { return cmp.Or(op.TTLMS, 30_000) }
 
+// costOf returns what op charges to one limit.
+func (op *Op) costOf(limit string) int64 {
+	if cost, ok := op.Costs[limit]; ok {
+		return cost
+	}
+	return op.cost()
+}
+
 func (op *Op) cost() int64 {
 	switch op.Kind {
 	case wire.Take, wire.Refund, wire.Reserve, wire.Acquire:

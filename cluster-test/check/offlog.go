@@ -236,7 +236,7 @@ func (c *checker) checkIntervals(mode wire.Mode, l *oracle.Limit, ops []*Op) {
 			if op.Call < first.Call {
 				continue
 			}
-			sum += op.cost()
+			sum += op.costOf(l.Name)
 			interval := time.Duration(acts(op)-first.Call) + c.Slack
 			if most := c.promised(mode, l, interval); float64(sum) > most {
 				c.add(OverAdmitted, "the limit %s may admit %.0f tokens in %v, but admitted %d from %s to %s",
