@@ -97,7 +97,7 @@ func AnswerOf(res *wire.Result, reply *wire.Reply) *Answer {
 	} else if set.Enforcement == wire.EnforceOff {
 		a.Source = api.SourceOff
 	} else if set.Source == wire.FromOpen {
-		a.Source = api.SourceOpen
+		a.Source = set.SourceName() // in an outage, too, an override may have denied the take
 	}
 	for i, v := range res.Limits {
 		a.Limits = append(a.Limits, api.LimitState{
