@@ -24,7 +24,7 @@ func FuzzConfigFile(f *testing.F) {
 	read := func(text []byte) (Config, []error) {
 		c := defaults()
 		c.Logger, c.origins = logger, map[string]origin{}
-		errs := c.readYAML("f.yaml", text)
+		errs := c.reader().readYAML("f.yaml", text)
 		return c, errs
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {

@@ -2,13 +2,10 @@ package servecmd
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"runtime/debug"
-	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
@@ -23,6 +20,7 @@ import (
 func NewEdge(a *cli.App) *cobra.Command {
 	var cfg edge.Config
 	var onlyEndpoints bool
+	var labels flagLabels
 	cmd := &cobra.Command{
 		Use:   "edge",
 		Short: "Serve takes close to callers, using leases",
@@ -35,7 +33,8 @@ SIGHUP has no effect.
 With --proxy-addr, it is also a reverse proxy that checks each request and forwards the allowed ones
 to your application; see docs/edge-proxy.md.
 
-Each flag can also be an environment variable, such as RLSTORE_HTTP_ADDR for --http-addr.
+Each setting can be a flag (--http-addr), an environment variable (RLSTORE_HTTP_ADDR) or a key in
+the --config file (http-addr: 127.0.0.1:8201). Flags override variables, and variables override the file.
 Here, --timeout is how long a take waits for the cluster, and its default is 2s.`,
 		Example: `  # A sidecar
   rlstore edge --endpoints 127.0.0.1:8101 --http-addr 127.0.0.1:8201
@@ -45,18 +44,22 @@ Here, --timeout is how long a take waits for the cluster, and its default is 2s.
 		SuggestFor:  []string{"proxy", "sidecar"},
 		Annotations: cli.Traits(cli.PrintsNothing),
 		Args:        cli.ArgsBetween(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
+		// This runs before the global flags are checked, because the file can set them too.
+		PersistentPreRunE: func(cmd *cobra.Command, args []string) (err error) {
 			prepareProcess(a)
-			if err := setFromEnvironment(a, cmd.LocalFlags()); err != nil {
+			if labels, err = loadEdgeFlags(a, cmd, &cfg); err != nil {
 				return cli.InvalidUsage(err)
 			}
+			return cmd.Root().PersistentPreRunE(cmd, args)
+		},
+		RunE: func(cmd *cobra.Command, _ []string) error {
 			var err error
 			cfg.CallerTokens, err = access.ReadTokens("--caller-token-file", cfg.CallerTokenFile, textfile.Decode)
 			if err != nil {
-				return cli.InvalidUsage(err)
+				return cli.InvalidUsage(labels.locate(err))
 			}
 			if err := cfg.Validate(); err != nil {
-				return cli.InvalidUsage(err)
+				return cli.InvalidUsage(labels.locate(err))
 			}
 			cfg.Logger = slog.New(slog.NewTextHandler(logqueue.New(a.Stderr), nil))
 			ctx, stop := cli.UntilSignal(cmd.Context())
@@ -76,6 +79,7 @@ Here, --timeout is how long a take waits for the cluster, and its default is 2s.
 		},
 	}
 	f := cmd.Flags()
+	f.String("config", "", configHelp)
 	f.StringVar(&cfg.HTTPAddr, "http-addr", "127.0.0.1:8201", "`address` for HTTP callers")
 	f.StringVar(&cfg.RedisAddr, "redis-addr", "", "`address` for Redis clients (default: none)")
 	f.StringVar(&cfg.CertsDir, "certs-dir", "", "`directory` with tls.crt and tls.key, for --http-addr and --redis-addr")
@@ -92,17 +96,6 @@ Here, --timeout is how long a take waits for the cluster, and its default is 2s.
 		"`networks` of the proxies in front, or none to ignore X-Forwarded-For")
 	f.StringVar(&cfg.Proxy.CORSOrigin, "proxy-cors-origin", "", "`origin` whose pages may read denials, or *")
 	return cmd
-}
-
-// setFromEnvironment sets the flags that are not on the command line from their RLSTORE_* variables.
-func setFromEnvironment(a *cli.App, flags *pflag.FlagSet) (err error) {
-	flags.VisitAll(func(f *pflag.Flag) {
-		name := "RLSTORE_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
-		if value := a.Getenv(name); value != "" && !f.Changed && f.Value.Set(value) != nil {
-			err = fmt.Errorf("%s: %q is not a valid %s", name, value, f.Value.Type())
-		}
-	})
-	return err
 }
 
 // withHome runs a service that keeps its counts in the cluster at --endpoints. Afterwards, it returns the leases.
