@@ -79,7 +79,7 @@ func TestReferenceHasEveryCommandAndFlag(t *testing.T) {
 			continue // doctest.CheckDocumented reports it
 		}
 		var flags []string
-		hasSettings := c.Flags().Lookup("config") != nil // settings have their own table
+		hasSettings := c.Flags().Lookup("node-id") != nil // a node's settings have their own table
 		c.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
 			if f.Name != "help" && !f.Hidden && (!settings[f.Name] || !hasSettings) {
 				flags = append(flags, flagSyntax(f))
