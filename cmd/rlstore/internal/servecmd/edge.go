@@ -3,7 +3,6 @@ package servecmd
 import (
 	"context"
 	"log/slog"
-	"runtime/debug"
 
 	"github.com/spf13/cobra"
 
@@ -101,10 +100,7 @@ Here, --timeout is how long a take waits for the cluster, and its default is 2s.
 // withHome runs a service that keeps its counts in the cluster at --endpoints. Afterwards, it returns the leases.
 func withHome(ctx context.Context, a *cli.App, opts []client.Option,
 	serve func(context.Context, *client.Client) error) error {
-	if a.Getenv("GOGC") == "" {
-		// The heap is usually tiny, so the default would collect many times a second. limitMemory bounds a large one.
-		debug.SetGCPercent(800)
-	}
+	go paceCollector(ctx, a, clientGCPercent)
 	home, err := a.NewClient(a.Endpoints, opts...)
 	if err != nil {
 		return err

@@ -16,20 +16,25 @@ import (
 	"github.com/rlstore/rlstore/server/edge"
 )
 
-// loadedEdge returns the flags of an edge that has read its settings.
-func loadedEdge(t *testing.T, file string, env map[string]string, args ...string) *pflag.FlagSet {
-	t.Helper()
-	path := filepath.Join(t.TempDir(), "edge.yaml")
-	testutil.Must(t, os.WriteFile(path, []byte(file), 0o600))
+func newTestEdge(env map[string]string) (*cli.App, *cobra.Command) {
 	a := &cli.App{Stderr: io.Discard, LookupEnv: func(name string) (string, bool) { return env[name], true }}
 	root := &cobra.Command{}
 	cmd := NewEdge(a)
 	root.AddCommand(cmd)
 	a.Install(root)
+	return a, cmd
+}
+
+// loadedEdge returns the flags of an edge that has read its settings.
+func loadedEdge(t *testing.T, file string, env map[string]string, args ...string) *pflag.FlagSet {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "edge.yaml")
+	testutil.Must(t, os.WriteFile(path, []byte(file), 0o600))
+	a, cmd := newTestEdge(env)
 	testutil.Must(t, cmd.ParseFlags(append(args, "--config", path)))
 	_, err := loadEdgeFlags(a, cmd, &edge.Config{})
 	testutil.Must(t, err)
-	testutil.Must(t, root.PersistentPreRunE(cmd, nil))
+	testutil.Must(t, cmd.Root().PersistentPreRunE(cmd, nil))
 	return cmd.Flags()
 }
 

@@ -63,17 +63,25 @@ func limitMemory(a *cli.App, root fs.FS) {
 	}
 }
 
-// paceCollector lets a node with a small heap collect garbage less often, until ctx ends. By default, it would do so
-// many times a second, which costs single takes a tenth of their speed.
-func paceCollector(ctx context.Context, a *cli.App) {
+// The highest GOGC of each kind of process. A client's heap is usually tiny.
+const (
+	nodeGCPercent   = 400
+	clientGCPercent = 800
+)
+
+// paceCollector lets a process with a small heap collect garbage less often, until ctx ends. By default, it would do so
+// many times a second, which costs single takes a tenth of their speed. A fixed GOGC would multiply a large heap.
+func paceCollector(ctx context.Context, a *cli.App, maxPercent int) {
 	if a.Getenv("GOGC") != "" {
 		return
 	}
-	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	// Go applies the percentage to the goroutines' stacks too, and each open stream has several.
+	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}}
 	current := 0
 	poll.Every(ctx, time.Second, func(context.Context) {
 		metrics.Read(live)
-		if percent := gcPercent(live[0].Value.Uint64()); percent != current { // a change stops the world
+		percent := gcPercent(live[0].Value.Uint64()+live[1].Value.Uint64(), maxPercent)
+		if percent != current { // a change stops the world
 			current = percent
 			debug.SetGCPercent(percent)
 		}
@@ -81,7 +89,7 @@ func paceCollector(ctx context.Context, a *cli.App) {
 }
 
 // gcPercent allows up to 64 MiB of garbage, and never less than Go's default.
-func gcPercent(liveBytes uint64) int {
+func gcPercent(liveBytes uint64, maxPercent int) int {
 	const garbageBytes = 64 << 20
-	return 100 * int(min(max(garbageBytes/max(liveBytes, 1), 1), 4))
+	return min(100*int(max(garbageBytes/max(liveBytes, 1<<20), 1)), maxPercent)
 }
