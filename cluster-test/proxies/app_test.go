@@ -26,6 +26,7 @@ func newApp() http.Handler {
 	mux.HandleFunc("/own-limit", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("RateLimit", `"app";r=7`)
 		w.Header().Set("RateLimit-Policy", `"app";q=9`)
+		w.Header().Set("X-RateLimit-Limit", "77")
 	})
 	mux.HandleFunc("/upload", func(w http.ResponseWriter, r *http.Request) {
 		n, _ := io.Copy(io.Discard, r.Body)

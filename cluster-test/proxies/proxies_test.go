@@ -37,6 +37,7 @@ func TestThePagesConfigurationsEnforceTheLimit(t *testing.T) {
 		})
 	}
 	step("headers", testHeadersReachTheUser)
+	step("older headers", testXRateLimitHeadersReachTheUser)
 	step("hidden headers", testADenialNeedsNoRateLimitHeader)
 	step("tricks", testTricksChangeNothing)
 	step("uploads", testAnUploadCostsOneToken)
@@ -101,6 +102,27 @@ func testHeadersReachTheUser(t *testing.T, c *cluster, p *proxy) {
 
 	posted := newUser(p).Send(request{Method: "POST", Headers: []string{"Content-Length: 5"}, Body: "hello"})
 	testutil.Equal(t, "what the application gets", posted.Get("App-Method")+" "+posted.Get("App-Body"), "POST hello")
+}
+
+func testXRateLimitHeadersReachTheUser(t *testing.T, c *cluster, p *proxy) {
+	numbers := func(res response) string {
+		return fmt.Sprint(res.Values("X-RateLimit-Limit"), res.Values("X-RateLimit-Remaining"),
+			len(res.Values("X-RateLimit-Reset")))
+	}
+	setLimit(t, c, p, 2)
+	testutil.Equal(t, "by default", numbers(newUser(p).Send(request{})), "[] [] 0")
+
+	setLimit(t, c, p, 2, "check:", "headers: [x-ratelimit]\ncheck:")
+	u := newUser(p)
+	allowed, own, denied := u.Send(request{}), u.Send(request{Path: "/own-limit"}), u.Send(request{})
+	if p.headersIfAllowed {
+		testutil.Equal(t, "if allowed", numbers(allowed), "[2] [1] 1")
+		testutil.Equal(t, "with the application's own limit", numbers(own), "[77] [0] 1")
+	}
+	wantRejection(t, denied, http.StatusTooManyRequests)
+	testutil.Equal(t, "if denied", numbers(denied), "[2] [0] 1")
+	testutil.Contains(t, "RateLimit", denied.Get("RateLimit"), ";r=0")
+	testutil.Equal(t, "RateLimit if allowed", allowed.Get("RateLimit") != "", p.headersIfAllowed)
 }
 
 func testPagesFromANamedOriginWork(t *testing.T, c *cluster) {

@@ -11,8 +11,13 @@ core.register_init(function() -- runs after rlstore.cfg has set these
 end)
 
 local max_key_bytes = 8192
-local exposed_headers = "RateLimit, RateLimit-Policy, Retry-After"
+local exposed_headers = "RateLimit, RateLimit-Policy, Retry-After, " ..
+  "X-RateLimit-Limit, X-RateLimit-Remaining, X-RateLimit-Reset"
 local copied_headers = {["ratelimit"] = true, ["ratelimit-policy"] = true, ["retry-after"] = true}
+local x_headers = {"x-ratelimit-limit", "x-ratelimit-remaining", "x-ratelimit-reset"} -- only if a policy enables them
+for _, name in ipairs(x_headers) do copied_headers[name] = true end
+
+local function variable_of(header) return "txn.rlstore_" .. header:gsub("-", "_") end
 
 -- The cache of denials. Each thread has its own, with one entry for each visitor and second.
 --
@@ -241,6 +246,9 @@ core.register_action("rlstore", {"http-req"}, function(txn, policies)
     prepare_request(txn, key, address)
     txn:set_var("txn.rlstore_limit", headers["ratelimit"] or "")
     txn:set_var("txn.rlstore_limit_policy", headers["ratelimit-policy"] or "")
+    for _, name in ipairs(x_headers) do
+      if headers[name] then txn:set_var(variable_of(name), headers[name]) end
+    end
     txn:set_var("txn.rlstore_allowed", true)
   end
 end, 1)
@@ -250,6 +258,11 @@ core.register_action("rlstore_headers", {"http-res"}, function(txn)
   if limit ~= "" then
     txn.http:res_add_header("RateLimit", limit)
     txn.http:res_add_header("RateLimit-Policy", txn:get_var("txn.rlstore_limit_policy"))
+  end
+  for _, name in ipairs(x_headers) do
+    local value = txn:get_var(variable_of(name))
+    -- The application's own header wins, because a second number would break its clients.
+    if value and txn.sf:res_fhdr(name) == "" then txn.http:res_add_header(name, value) end
   end
   if cors_origin then txn.http:res_add_header("Access-Control-Expose-Headers", exposed_headers) end
 end)

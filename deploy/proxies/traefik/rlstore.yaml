@@ -19,7 +19,8 @@ http:
         customRequestHeaders: {X-Rlstore-Token: '{{ env "RLSTORE_TOKEN" }}'}
         # Applies only if your forwardAuth sends the Origin header.
         accessControlAllowOriginListRegex: ['^{{ regexQuoteMeta $origin | replace "\\*" ".+" }}$']
-        accessControlExposeHeaders: [RateLimit, RateLimit-Policy, Retry-After]
+        accessControlExposeHeaders:
+          [RateLimit, RateLimit-Policy, Retry-After, X-RateLimit-Limit, X-RateLimit-Remaining, X-RateLimit-Reset]
     # Answers preflights, on the routers that list it.
     rlstore-preflight:
       headers:
