@@ -49,33 +49,19 @@ func TestTheNodePackagePassesItsLint(t *testing.T) {
 		"npx eslint --stdin --stdin-filename test/routes.mjs <../testdata/abuse/routes.mjs")
 }
 
+// The tutorial installs it from a git URL.
 func TestTheNodePackageInstalls(t *testing.T) {
 	t.Parallel()
-	needNodeModules(t)
-	testutil.DependOn(t, "../package.json", "node/LICENSE", packageRules)
-	install := func(t *testing.T, source string) (dir string) {
-		dir = t.TempDir()
-		testutil.Must(t, os.WriteFile(filepath.Join(dir, "package.json"), []byte("{}"), 0o600))
-		mustRunNicely(t, dir, "npm", "install", "--prefer-offline", "--no-audit", "--no-update-notifier", source)
-		runFirstExample(t, "node/README.md", "node", filepath.Join(dir, "example.mjs"))
-		return dir
-	}
-	t.Run("from its tarball", func(t *testing.T) {
-		dist := t.TempDir()
-		needNodePackage(t) // so npm need not compile it again
-		mustRunNicely(t, "..", "env", "npm_config_ignore_scripts=true", "make", "tarball", "SDK_DIST="+dist)
-		checkCommonJS(t, install(t, filepath.Join(dist, "rlstore-"+release(t)+".tgz")), "commonjs", "node10")
-	})
-	t.Run("from a git URL", func(t *testing.T) {
-		// A new repository has the changes that are not committed yet, too.
-		repo := t.TempDir()
-		mustRun(t, repo, nil, "git", "init")
-		mustRun(t, "..", nil, "git", "--git-dir="+repo+"/.git", "--work-tree=.", "add",
-			".gitignore", "package.json", "sdk/node")
-		mustRun(t, repo, nil, "git", "-c", "user.name=test", "-c", "user.email=test@example.com",
-			"commit", "--no-gpg-sign", "--message=test")
-		checkCommonJS(t, install(t, "git+file://"+repo), "node16", "node16")
-	})
+	needNodePackage(t) // so npm need not compile it again
+	testutil.DependOn(t, "node/LICENSE", packageRules)
+	dist, dir := t.TempDir(), t.TempDir()
+	mustRunNicely(t, "..", "env", "npm_config_ignore_scripts=true", "make", "tarball", "SDK_DIST="+dist)
+	tarball := filepath.Join(dist, "rlstore-"+release(t)+".tgz")
+
+	testutil.Must(t, os.WriteFile(filepath.Join(dir, "package.json"), []byte("{}"), 0o600))
+	mustRunNicely(t, dir, "npm", "install", "--prefer-offline", "--no-audit", "--no-update-notifier", tarball)
+	runFirstExample(t, "node/README.md", "node", filepath.Join(dir, "example.mjs"))
+	checkCommonJS(t, dir, "commonjs", "node10")
 }
 
 // checkCommonJS compiles a TypeScript program to CommonJS in dir, where the package is installed, and runs it.

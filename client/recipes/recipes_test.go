@@ -1,4 +1,4 @@
-// Package recipes tests the recipes of docs/go.md and docs/go-reference.md that span several packages.
+// Package recipes tests the recipes of docs/go-reference.md that span several packages.
 package recipes
 
 import (

@@ -18,21 +18,35 @@ const (
 
 // FreeAddr returns an unused loopback address, and reserves it until this process ends: it keeps
 // the UDP port of the same number, which nodes don't need, so that parallel runs skip it.
-func FreeAddr() string {
+func FreeAddr() string { return fmt.Sprint("127.0.0.1:", FreePorts(1)) }
+
+// FreePorts is like [FreeAddr] for n consecutive ports, and returns the first.
+func FreePorts(n int) int {
 	for range 1000 {
-		addr := fmt.Sprintf("127.0.0.1:%d", portMin+rand.IntN(portMax-portMin))
-		reservation, err := net.ListenPacket("udp", addr)
-		if err != nil {
-			continue
+		first := portMin + rand.IntN(portMax-portMin-n)
+		reserved := 0
+		for reserved < n && reserve(fmt.Sprint("127.0.0.1:", first+reserved)) {
+			reserved++
 		}
-		if !IsFree(addr) {
-			reservation.Close()
-			continue
+		if reserved == n {
+			return first
 		}
-		reservations.Store(addr, reservation)
-		return addr
 	}
 	panic("there is no free port")
+}
+
+// reserve reports whether it could reserve an address.
+func reserve(addr string) bool {
+	reservation, err := net.ListenPacket("udp", addr)
+	if err != nil {
+		return false
+	}
+	if !IsFree(addr) {
+		reservation.Close()
+		return false
+	}
+	reservations.Store(addr, reservation)
+	return true
 }
 
 // IsFree reports whether nothing listens on a loopback address. It doesn't try to listen there: a child process that

@@ -34,9 +34,9 @@ import (
 func TestPagesShowWhatHappens(t *testing.T) {
 	t.Parallel()
 	for _, pages := range []string{
-		operatorsPages, "docs/concepts.md", "docs/choose-a-policy.md", "docs/policies.md",
+		operatorsPages, "docs/choose-a-policy.md", "docs/policies.md",
 		"docs/overrides.md", "docs/edits.md", "docs/modes.md", "docs/sell-an-api.md",
-		"docs/other-languages.md", "docs/dashboard.md", "docs/crawlers.md", "docs/outages.md",
+		"docs/other-languages.md", "docs/dashboard.md", "docs/crawlers.md",
 		"docs/budgets.md", "docs/call-a-provider.md",
 		"docs/envoy.md", "docs/redis.md", "docs/llm-budgets.md",
 		"docs/usage.md", "docs/git.md", "docs/regions.md", "docs/limits.md",

@@ -13,7 +13,7 @@ import (
 )
 
 // operatorsPages are in the order in which a team reads them.
-const operatorsPages = "README.md+docs/get-started.md+docs/production.md+docs/security.md+docs/backups.md+" +
+const operatorsPages = "README.md+docs/production.md+docs/security.md+docs/backups.md+" +
 	"docs/operate.md+docs/practice.md+docs/runbooks.md+docs/upgrade.md+docs/grow.md"
 
 // productionExports begins the block of production.md that first needs its cluster.
@@ -32,7 +32,7 @@ start_machine() {
 	disown
 }
 start_production() {
-	kill $(cat n?.pid); wait $(cat n?.pid) # as the last paragraph of get-started.md says
+	kill $(cat n?.pid); wait $(cat n?.pid) # as the README says
 	export RLSTORE_TIMEOUT=30s # for a busy machine
 	start_machine n1 10.0.0.1:8101 10.0.0.1:9101
 	start_machine n2 10.0.0.2:8101 10.0.0.2:9101

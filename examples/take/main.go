@@ -1,4 +1,4 @@
-// Command take takes a token. It is the first example of docs/go.md.
+// Command take takes a token. It is the README's example.
 package main
 
 import (

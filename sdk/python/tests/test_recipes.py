@@ -160,9 +160,7 @@ def test_a_timeout_of_starlette_is_refunded_only_inside_the_limit(endpoints, cli
     assert client.peek(p, "k").remaining == 3 - billed
 
 
-@pytest.mark.parametrize(
-    "path", ["docs/limit-an-application.md", "sdk/python/README.md", "examples/application/server.py"]
-)
+@pytest.mark.parametrize("path", ["sdk/python/README.md", "examples/application/server.py"])
 def test_the_recipes_call_install_last(path):
     _, after = (Path(__file__).parents[3] / path).read_text().split("\ninstall(app)")
     assert not re.search(r"app\.(add_)?middleware\(", after.split("```")[0])
