@@ -52,6 +52,13 @@ func IsRemovedBy(layer *api.Override, id api.OverrideID) bool {
 	return id.Kind == api.KindPlan || id.Kind == policy.KindOf(layer)
 }
 
+// EndsWith is like [IsRemovedBy] for a layer of a stack, but includes a contract that ends with a file's plan.
+func EndsWith(stack, layer *api.Override, id api.OverrideID) bool {
+	plan := Find(stack, api.KindPlan)
+	endsPlan := plan != nil && IsRemovedBy(plan, id)
+	return IsRemovedBy(layer, id) || endsPlan && policy.KindOf(layer) == api.KindContract
+}
+
 // HaveSameEffect reports whether two layers give their keys the same action, plan or limits.
 func HaveSameEffect(a, b *api.Override) bool {
 	return a.Action == b.Action && a.Plan == b.Plan && slices.Equal(a.Limits, b.Limits)

@@ -168,7 +168,7 @@ func (o *overrideRemoveOptions) stackIn(x *api.Explanation) *api.Override {
 func (o *overrideRemoveOptions) removedFrom(stack *api.Override) *api.Override {
 	return onlyLayers(stack, func(layer *api.Override) bool {
 		if o.id.IsNamed() {
-			return overrides.IsRemovedBy(layer, o.id)
+			return overrides.EndsWith(stack, layer, o.id)
 		}
 		return layer == stack || layer.Kind == api.KindBoost && stack.Kind == api.KindBoost // boosts count as one
 	})
