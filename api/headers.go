@@ -19,7 +19,7 @@ const (
 	HeaderSlotMap   = "X-Rlstore-Slot-Map"    // slot map version, in all binary responses
 	HeaderToken     = "X-Rlstore-Token"       // a proxy's access token, for /v1/check
 	HeaderHeaders   = "X-Rlstore-Headers"     // "true" adds the RateLimit headers to the body of each JSON decision
-	HeaderWarning   = "X-Rlstore-Warning"     // a warning about a policy or override edit
+	HeaderWarning   = "X-Rlstore-Warning"     // a warning about an edit or a refund
 	HeaderTrace     = "Traceparent"           // W3C Trace Context
 	HeaderTraces    = "X-Rlstore-Traces"      // more traceparents of a batch, separated by commas
 )

@@ -245,7 +245,10 @@ type PeekResponse struct {
 // RefundResponse is the response to POST /v1/refund. It holds the state after the refund.
 type RefundResponse struct {
 	State
-	Refunded  int64 `json:"refunded"` // returned to the binding limit or its credits, or taken off debt or overage
+
+	// Refunded is what was returned to the binding limit or its credits, or taken off debt or overage. Other limits and
+	// billed usage may change by more, even if it is 0.
+	Refunded  int64 `json:"refunded"`
 	Duplicate bool  `json:"duplicate"`
 }
 

@@ -118,8 +118,11 @@ type BatchResult struct {
 // RefundResult reports how many tokens a refund returned, and the bucket's state afterwards.
 type RefundResult struct {
 	State
-	Refunded  int64 // tokens returned to the tightest limit or its credits, or deducted from its debt or overage
-	Duplicate bool  // the request id was seen before, and this repeats the original response
+
+	// Refunded is the number of tokens returned to the tightest limit or its credits, or deducted from its debt or
+	// overage. Other limits and billed usage may change by more, so don't repeat a refund because it is 0.
+	Refunded  int64
+	Duplicate bool // the request id was seen before, and this repeats the original response
 }
 
 // fillLimits sets all fields of s that describe the policy's limits.

@@ -13,6 +13,10 @@ import (
 	"github.com/rlstore/rlstore/limiter"
 )
 
+// emptyRefundWarning accompanies "refunded": 0. A shard's reply doesn't say what else the refund has changed.
+const emptyRefundWarning = "refunded covers only the tightest limit, so any other limits and billed usage may still " +
+	"have changed; check GET /v1/usage before you repeat the refund"
+
 // serveOp returns the routeFunc for a single operation, such as a take or a refund.
 func serveOp(kind wire.Kind) routeFunc {
 	return func(h *Handler, w http.ResponseWriter, r *request) error {
@@ -55,6 +59,9 @@ func serveOp(kind wire.Kind) routeFunc {
 		if res.Status == wire.StatusDenied && denyStatus != "" {
 			res.respondDenied(w, r, h.decision(r, res), denyStatus)
 			return nil
+		}
+		if kind == wire.Refund && res.summary.Refunded == 0 {
+			w.Header().Set(api.HeaderWarning, emptyRefundWarning)
 		}
 		return respondOK(w, h.response(r, res))
 	}

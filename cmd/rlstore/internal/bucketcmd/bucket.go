@@ -13,7 +13,6 @@ import (
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/policy/describe"
 	"github.com/rlstore/rlstore/internal/util/clientip"
-	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // NewPeek returns the peek command.
@@ -49,71 +48,6 @@ func NewPeek(a *cli.App) *cobra.Command {
 	o.registerAnonymous(cmd)
 	o.registerAlso(cmd)
 	o.registerPriority(cmd)
-	return a.AcceptAddress(cmd)
-}
-
-// NewRefund returns the refund command.
-func NewRefund(a *cli.App) *cobra.Command {
-	var o bucketOptions
-	var receipt string
-	cmd := &cobra.Command{
-		Use:   "refund POLICY KEY [COST]",
-		Short: "Refund tokens",
-		Long: `Refund COST tokens (default 1) to the current window.
-
-If the policy has keep or credits, each take prints a receipt. With --receipt, the refund applies only to
-that take, in the window in which it was made, and COST defaults to the take's full cost. Pass the same
---also flags as for the take.`,
-		Example: `  rlstore refund demo user:42
-  rlstore refund demo user:42 5 --request-id order-1234
-  rlstore refund api acme --receipt "$receipt"`,
-		Annotations: cli.NeedsRole(api.RoleTake),
-		Args:        cli.ArgsBetween(2, 3),
-		PreRunE: func(cmd *cobra.Command, args []string) error {
-			if cmd.Flags().Changed("receipt") && receipt == "" { // in a script, that usually means an unset variable
-				return cli.Usagef("--receipt is empty; use the one that the take printed, or leave the flag out")
-			}
-			if _, err := wire.ParseReceipts(receipt); err != nil {
-				return cli.InvalidUsage(err)
-			}
-			return o.parseArgs(cmd, args)
-		},
-		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) (err error) {
-			a.WarnIfSecret(ctx, c, o.policy, o.key)
-			if receipt == "" && o.requestID == "" { // these belong to exactly one key
-				o.chooseKey(ctx, a, c)
-			}
-			var r client.RefundResult
-			if receipt != "" && len(args) < 3 {
-				r, err = c.RefundReceipt(ctx, o.policy, o.key, receipt, o.options()...)
-			} else {
-				r, err = c.RefundN(ctx, o.policy, o.key, o.cost, append(o.options(), client.Receipt(receipt))...)
-			}
-			if err != nil {
-				return err
-			}
-			o.checkAnonymous(ctx, a, c)
-			if r.Refunded == 0 && !r.Duplicate {
-				fmt.Fprintf(a.Stderr, "warning: no tokens were refunded to %q; "+
-					"its limits are full, or the take was refunded before or belongs to an earlier window\n", o.key)
-			}
-			o.mentionAnonymousBucket(ctx, a, c)
-			answer := api.RefundResponse{State: apiState(r.State), Refunded: r.Refunded, Duplicate: r.Duplicate}
-			o.completeLongWaits(ctx, c, &answer.State)
-			return a.Print(answer, func(w io.Writer) {
-				verdict := "refunded " + describe.Amounts(answer.Unit, r.Refunded)
-				if r.Duplicate {
-					verdict += " (repeated request id)"
-				}
-				writeState(w, verdict, answer.State, o.verbose)
-			})
-		}),
-	}
-	o.registerVerbose(cmd)
-	o.registerAnonymous(cmd)
-	o.registerRequestID(cmd)
-	o.registerAlso(cmd)
-	cmd.Flags().StringVar(&receipt, "receipt", "", "undo only the take with this `receipt`")
 	return a.AcceptAddress(cmd)
 }
 

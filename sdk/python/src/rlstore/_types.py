@@ -110,7 +110,10 @@ class Refund(State):
     """The state of a bucket after a refund."""
 
     refunded: int
-    """The tokens returned to the bucket. A bucket never exceeds its burst, so this can be less than the cost."""
+    """The tokens returned to the tightest limit, which is less than the cost if it became full.
+
+    Other limits and billed usage may change by more, so don't repeat a refund because this is 0.
+    """
 
 
 @dataclass(slots=True)
