@@ -5,6 +5,7 @@ import (
 	"net/url"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy/describe"
 )
 
 // changeKey handles a form submitted from a key's page.
@@ -12,8 +13,13 @@ func changeKey(req *pageRequest) (any, error) {
 	name, key := req.FormValue("policy"), req.FormValue("key")
 	anonymous := req.FormValue("anonymous") == "true"
 	target := api.KeyRequest{Policy: name, Key: key, Anonymous: anonymous}
+	if err := checkFormNumbers(req); err != nil {
+		req.reject(err)
+		return keyPage(req)
+	}
 	var err error
 	var replaced []api.Override
+	var bill []describe.BillChange
 	action := req.FormValue("action")
 	switch action {
 	case "reset", "refill":
@@ -24,7 +30,7 @@ func changeKey(req *pageRequest) (any, error) {
 	case "unblock", "resume":
 		action, err = unblockKey(req, target, action)
 	case "refund":
-		action, err = refundKey(req, target)
+		action, bill, err = refundKey(req, target)
 	case "void":
 		action, err = voidGrant(req, name, key)
 	case "credit":
@@ -36,7 +42,12 @@ func changeKey(req *pageRequest) (any, error) {
 		req.reject(err)
 		return keyPage(req)
 	}
-	return afterChange("/ui/key", url.Values{"key": {key}, "policy": {name}}, action, replaced), nil
+	query := url.Values{"key": {key}, "policy": {name}}
+	if bill != nil {
+		text, _ := json.Marshal(bill)
+		query.Set("bill", string(text))
+	}
+	return afterChange("/ui/key", query, action, replaced), nil
 }
 
 // changeCustomer handles a form submitted from a customer's page.
@@ -45,6 +56,10 @@ func changeCustomer(req *pageRequest) (any, error) {
 	pattern, err := api.TagPattern(tag)
 	if err != nil {
 		return nil, err
+	}
+	if err := checkFormNumbers(req); err != nil {
+		req.reject(err)
+		return customerPage(req)
 	}
 	done, replaced, err := changeOverrides(req, name, pattern)
 	if err != nil {

@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
@@ -13,10 +12,21 @@ import (
 	"github.com/rlstore/rlstore/internal/text/human"
 )
 
-// banKey bans a key. It returns what the page should report, and the earlier ban if that was a policy file's.
+// banKey bans a key, or its [bucket.MissedCallers]. It returns what the page should report, and the earlier ban if that
+// was a policy file's.
 func banKey(req *pageRequest, policy, key string) (done string, replaced []api.Override, err error) {
 	ban := api.Override{Key: key, Action: api.ActionBan, Reason: req.FormValue("reason")}
-	if text := strings.TrimSpace(req.FormValue("duration")); text != "" {
+	p, err := req.policy(policy)
+	if err != nil {
+		return "", nil, err
+	}
+	done = "ban"
+	if network, differs := overrides.MeantNetwork(p.Check, key); differs {
+		ban.Key = ""
+		ban.Network = network.String()
+		done = "ban-network"
+	}
+	if text := req.pasted("duration"); text != "" {
 		d, err := human.Duration(text)
 		if err != nil || d <= 0 { // a ttl of 0 would never end
 			return "", nil, fieldError(api.InvalidRequest, "duration",
@@ -28,7 +38,7 @@ func banKey(req *pageRequest, policy, key string) (done string, replaced []api.O
 	if err == nil && overrides.KeptLongerBan(&ban, &stored) {
 		return "longer-ban", stored.Replaced, nil
 	}
-	return "ban", stored.Replaced, err
+	return done, stored.Replaced, err
 }
 
 // MissedCallers returns the network that the visitor probably means, if the key is no caller's: an IPv6 address, or a

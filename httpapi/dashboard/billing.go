@@ -65,7 +65,17 @@ func (b *bucket) IsMonthly() bool {
 // addCredits adds the grant in a form. It returns what the page should report.
 func addCredits(req *pageRequest, policy, key string) (done string, err error) {
 	grant := api.CreditRequest{
-		Policy: policy, Key: key, ID: req.FormValue("id"), Amount: req.formInt("amount"), Reason: req.FormValue("reason"),
+		Policy: policy, Key: key, ID: req.pasted("id"), Amount: req.formInt("amount"), Reason: req.FormValue("reason"),
+	}
+	var wallet api.CreditList
+	if err := req.get("/v1/credits?"+url.Values{"policy": {policy}, "key": {key}}.Encode(), &wallet); err != nil {
+		return "", err
+	}
+	for _, g := range wallet.Grants {
+		if trimPasted(g.ID) == grant.ID { // the payment may have been added with its spaces
+			grant.ID = g.ID
+			break
+		}
 	}
 	if expires := req.FormValue("expires"); expires != "" {
 		day, err := time.Parse(time.DateOnly, expires)

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"maps"
 	"net/url"
 	"slices"
@@ -25,10 +26,11 @@ type customer struct {
 	Total    int
 	NextPage int    // 0 on the last one
 	Missed   string // one of the keys that don't start with the tag, so that its pattern misses them, or ""
+	HasTerms bool   // its pattern has an override or a ban
 	*search
 
 	// Only on the customer's own page, and only if a pattern can stand for the tag.
-	Accounts []*bucket // the tag's pattern in the policies that know the customer, and in the chosen one
+	Accounts []*bucket // the tag's pattern in the policies that have plans or know the customer, and in the chosen one
 	Unseen   []string  // the other policies
 	Denials  *denialTable
 }
@@ -72,6 +74,15 @@ func customerPage(req *pageRequest) (any, error) {
 		return nil, err
 	}
 	c, err := findCustomer(req, tag, list, searchTime)
+	if err == nil && len(c.found) == 0 && req.mayMeanOther() {
+		meant := trimPasted(tag)
+		if req.FormValue("policy") == "" {
+			meant = cmp.Or(findTag(req, meant, list), meant)
+		}
+		if meant != tag {
+			return pageOfCustomer(meant, req.FormValue("policy")), nil
+		}
+	}
 	pattern, tagErr := api.TagPattern(tag)
 	if err != nil || tagErr != nil {
 		return c, err
@@ -81,6 +92,16 @@ func customerPage(req *pageRequest) (any, error) {
 	err = c.Denials.loadRecent(req, "tag", tag)
 	c.Denials.loadPolicies(req)
 	return c, err
+}
+
+func pageOfCustomer(tag, policy string) redirect {
+	return redirect("/ui/customer?tag=" + url.QueryEscape(tag) + policyFilter(policy))
+}
+
+// findTag returns the [search.spelling] of a known tag.
+func findTag(req *pageRequest, text string, list api.PolicyList) string {
+	s, _ := findKeys(req, "{"+text+"}", "", list) // the page that the visitor gets instead shows errors
+	return s.spelling(text, tagOf)
 }
 
 // loadAccounts reads the plans and bans that apply to all of the customer's keys.
@@ -103,7 +124,8 @@ func (c *customer) loadAccounts(req *pageRequest, pattern string, list api.Polic
 		isShown[id[1]] = true
 	}
 	for _, b := range accounts {
-		if isShown[b.Name] || b.Problem != nil || b.isNamed(pattern) {
+		isKnown := isShown[b.Name] || b.isNamed(pattern)
+		if isKnown || b.Problem != nil || len(b.Plans()) > 0 { // an idle customer leaves no trace in a short limit
 			c.Accounts = append(c.Accounts, b)
 		} else {
 			c.Unseen = append(c.Unseen, b.Name)
@@ -152,7 +174,9 @@ func findCustomer(req *pageRequest, tag string, list api.PolicyList, timeout tim
 	}
 	buckets := map[string][]*bucket{} // by key
 	for _, id := range ids {
-		if p := policies[id[1]]; p != nil {
+		if tagOfPattern(id[0]) != "" {
+			c.HasTerms = true
+		} else if p := policies[id[1]]; p != nil {
 			buckets[id[0]] = append(buckets[id[0]], newBucket(p, false))
 		}
 	}

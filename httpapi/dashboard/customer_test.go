@@ -118,7 +118,7 @@ func checkASecondClickRemovesNothingMore(t *testing.T, f *fixture) {
 	f.override("saas", api.Override{Key: "twice", Plan: "pro"}, api.Override{Key: "twice", Action: "deny", TTL: day})
 	form := formOf(f.page(page), "remove").Encode()
 	wantInOrder(t, f.follow(page, form), "The deny was removed", "Plan pro")
-	wantInOrder(t, f.follow(page, form), "nothing was removed", "Plan pro")
+	wantInOrder(t, f.follow(page, form), "already been removed", "Plan pro")
 }
 
 func checkAFormKeepsItsInputAndSaysWhatToDo(t *testing.T, f *fixture) {
@@ -132,7 +132,7 @@ func checkAFormKeepsItsInputAndSaysWhatToDo(t *testing.T, f *fixture) {
 	}{
 		{"paying", "limits", "rate.burst=9000000000000000", "rate.burst", "", false},
 		{"paying", "limits", "rate.month=2000", "rate.month", "use Add credits instead", true},
-		{"paying", "limits", "burst.burst=1e3", "burst.burst", "not a whole number", false},
+		{"paying", "limits", "burst.burst=1.5", "burst.burst", "not a whole number", false},
 		{"paying", "limits", "", "", "enter a number", false},
 		{"debtor", "limits", "rate.burst=901", "", "would have no effect", true},
 		{"{paying}", "limits", "rate.burst=902&expires=", "", "{paying}* already has plan pro", true},
@@ -143,7 +143,9 @@ func checkAFormKeepsItsInputAndSaysWhatToDo(t *testing.T, f *fixture) {
 		{"trial", "plan", "plan=max&expires=" + nextWeek + "&until=renewal", "expires", "not both", false},
 		{"paying", "ban", "duration=soon", "duration", "is not a duration", false},
 		{"paying", "credit", "amount=-5", "amount", "", false},
-		{"2001:db8::1", "ban", "", "", "none would match", true},
+		{"paying", "credit", "amount=1.000", "amount", "thousands or decimals", false},
+		{"paying", "credit", "amount=1e30", "amount", "too large", false},
+		{"2001:db8::1", "access", "access=deny", "", "use the network 2001:db8::/64", true},
 	} {
 		page := "/ui/key?policy=saas&key=" + url.QueryEscape(tt.key)
 		form := formOf(f.page(page), tt.action)
@@ -161,7 +163,7 @@ func checkAFormKeepsItsInputAndSaysWhatToDo(t *testing.T, f *fixture) {
 			t.Fatalf("after %s, there is no error beside %q in:\n%s", tt.input, tt.field, open)
 		}
 		testutil.Contains(t, "the error", message, tt.want)
-		wantWithout(t, message, "merge", "--ttl", "force", "limits[")
+		wantWithout(t, message, "merge", "--", "force", "limits[")
 		testutil.Equal(t, "the offer to proceed after "+tt.input, strings.Contains(open, `name="force"`), tt.canForce)
 		for name, values := range formOf(open, tt.action) {
 			testutil.Equal(t, name+" after "+tt.input, values[0], form.Get(name))
@@ -181,16 +183,21 @@ func dashboardOver(routes http.Handler) http.Handler {
 	return dashboard.Wrap(routes, search, guard.New(withoutAuth{}, nil), 0)
 }
 
-// startLastMonth returns a store whose time is a week before this month, and a function that reads its pages.
-func startLastMonth(t *testing.T) (store *rltest.Store, text func(path string) string) {
-	now := time.Now().UTC()
-	store = rltest.New(t, saas, rltest.At(time.Date(now.Year(), now.Month(), -6, 0, 0, 0, 0, time.UTC)))
+// dashboardOfStore returns a dashboard for a store, which records no activity.
+func dashboardOfStore(store *rltest.Store) http.Handler {
 	routes := http.NewServeMux()
 	routes.Handle("/", store)
 	for _, activity := range []string{"/v1/top", "/v1/denials", "/v1/traffic"} {
 		routes.HandleFunc(activity, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "{}") })
 	}
-	pages := dashboardOver(routes)
+	return dashboardOver(routes)
+}
+
+// startLastMonth returns a store whose time is a week before this month, and a function that reads its pages.
+func startLastMonth(t *testing.T) (store *rltest.Store, text func(path string) string) {
+	now := time.Now().UTC()
+	store = rltest.New(t, saas, rltest.At(time.Date(now.Year(), now.Month(), -6, 0, 0, 0, 0, time.UTC)))
+	pages := dashboardOfStore(store)
 	return store, func(path string) string {
 		w := httptest.NewRecorder()
 		pages.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "http://localhost"+path, nil))

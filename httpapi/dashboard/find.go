@@ -3,7 +3,6 @@ package dashboard
 import (
 	"net/http"
 	"net/url"
-	"strings"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
@@ -31,7 +30,7 @@ func findPage(req *pageRequest) (any, error) {
 // pageOfHash returns the page of a secret's hash, if the cluster has a record of that hash, and otherwise "". It
 // ignores errors, because the page that the visitor gets instead shows them.
 func pageOfHash(req *pageRequest, secret string, list api.PolicyList) redirect {
-	hash := keyhash.Of(strings.TrimSpace(secret))
+	hash := keyhash.Of(trimPasted(secret))
 	if hash == "" || !isKnown(req, hash, list) {
 		return ""
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"regexp"
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
@@ -17,8 +18,8 @@ type form struct {
 	values  url.Values // with those in the URL
 }
 
-// forceAdvice ends the API's refusals. Visitors have a button instead.
-const forceAdvice = ". To make the change as written, use force (--force, or ?force=true)"
+// flagAdvice matches the parts of the API's refusals that only help in the CLI. For force, visitors have a button.
+var flagAdvice = regexp.MustCompile(`(\. To make the change as written, use force)? \(--[^)]*\)`)
 
 // formFields has the forms' fields for those API fields that have another name.
 var formFields = map[string][]string{"ttl": {"expires", "duration"}, "expires_at": {"expires"}}
@@ -53,7 +54,10 @@ func (req *pageRequest) reject(err error) {
 	if len(p.Errors) > 0 {
 		name, p.Detail = p.Errors[0].Path, p.Errors[0].Message
 	}
-	p.Detail = strings.ReplaceAll(p.Detail, forceAdvice, "")
+	p.Detail = flagAdvice.ReplaceAllString(p.Detail, "")
+	if cause, _, ok := strings.Cut(p.Detail, "; to remove that first, run: "); ok {
+		p.Detail = cause + "; remove that layer first"
+	}
 	req.Problem = &p
 	req.rejected = form{Problem: &p, Force: "true", values: req.Form}
 	if errors.As(err, new(question)) {

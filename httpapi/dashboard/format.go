@@ -27,7 +27,7 @@ func templateFuncs(keyLength int) template.FuncMap {
 		if isShortened(key) {
 			key = string([]rune(key)[:keyLength]) + "…"
 		}
-		return safetext.Line(key)
+		return safetext.Line(showSpaces(key))
 	}
 	return template.FuncMap{
 		"short": short, "isShortened": isShortened, "shortensKeys": func() bool { return keyLength > 0 },
@@ -41,7 +41,7 @@ func templateFuncs(keyLength int) template.FuncMap {
 
 		"isShared": overrides.IsShared, "changeTarget": changeTarget, "parseTime": parseTime,
 		"layersOf": overrides.Of, "changes": describeChanges,
-		"tagOf": tagOf, "leadingTag": leadingTag,
+		"tagOf": tagOf, "leadingTag": leadingTag, "showSpaces": showSpaces, "trimPasted": trimPasted,
 		"prefix": func(pattern string) string { return strings.TrimSuffix(pattern, "*") },
 
 		"planLimits": func(p api.Policy, plan string) []api.Limit { return policy.PlanLimits(&p, plan) },

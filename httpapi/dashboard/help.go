@@ -30,29 +30,14 @@ func unblockKey(req *pageRequest, target api.KeyRequest, action string) (done st
 	return action, err
 }
 
-func refundKey(req *pageRequest, target api.KeyRequest) (done string, err error) {
-	refund := api.RefundRequest{
-		Policy: target.Policy, Key: target.Key, Anonymous: target.Anonymous,
-		Cost: new(req.formInt("cost")), RequestID: req.FormValue("request_id"),
-	}
-	var res api.RefundResponse
-	err = req.sendJSON(http.MethodPost, "/v1/refund", refund, &res)
-	switch {
-	case res.Refunded == 0:
-		return "full", err
-	case res.Duplicate:
-		return "refunded-before", err
-	case res.Refunded < *refund.Cost:
-		return "refunded-less", err
-	}
-	return "refund", err
-}
-
 func voidGrant(req *pageRequest, policy, key string) (done string, err error) {
 	var res api.CreditResponse
 	void := api.VoidRequest{Policy: policy, Key: key, ID: req.FormValue("id")}
 	err = req.sendJSON(http.MethodPost, "/v1/credits/void", void, &res)
-	if res.Duplicate || res.Voided == 0 {
+	switch {
+	case res.Duplicate:
+		return "voided-before", err
+	case res.Voided == 0:
 		return "empty-grant", err
 	}
 	return "void", err

@@ -38,8 +38,8 @@ func TestSupportFindsWhyACustomerWasDenied(t *testing.T) {
 	target := "POST /ui/key?key=" + url.QueryEscape(network) + "&policy="
 	f.leadsTo(target+"shop/api", "action=refund&cost=5&request_id=a", "Only a part was refunded")
 	f.leadsTo(target+"shop/api", "action=refund&cost=5&request_id=b", "No tokens were refunded")
-	f.leadsTo(target+"shop/api", "action=reset&confirmed=true", "No tokens were refunded")
-	f.leadsTo(target+"shop/api", "action=unblock", "was not blocked or paused")
+	f.leadsTo(target+"shop/api", "action=reset&confirmed=true", "were already full")
+	f.leadsTo(target+"shop/api", "action=unblock", "is not blocked or paused")
 	_, question := f.send(target+"a-year", "action=reset", "Cookie", f.login(rootToken))
 	testutil.Contains(t, "the question", question, "1,200 calls more")
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -81,6 +82,14 @@ func leadingTag(key string) string {
 	return ""
 }
 
+// tagOfPattern returns acme for {acme}*, and "" for anything that isn't the pattern of a customer.
+func tagOfPattern(key string) string {
+	if tag := searchableTag(key); tag != "" && key == "{"+tag+"}*" {
+		return tag
+	}
+	return ""
+}
+
 // tagOf returns a key's tag, or "" if it has none.
 func tagOf(key string) string {
 	if tag := api.Tag(key); tag != key {
@@ -92,10 +101,18 @@ func tagOf(key string) string {
 // keyPage looks a key up in the first maxPolicies policies, and in the one that the visitor has chosen.
 func keyPage(req *pageRequest) (any, error) {
 	data := keyData{Key: req.FormValue("key")}
-	if err := api.CheckKey(data.Key); err != nil {
+	chosen := req.pastedName("policy")
+	mayMeanOther := req.mayMeanOther()
+	trimmed := trimPasted(data.Key)
+	mayMeanTrimmed := mayMeanOther && trimmed != data.Key && trimmed != ""
+	if tag := tagOfPattern(data.Key); tag != "" && mayMeanOther {
+		return pageOfCustomer(tag, chosen), nil
+	}
+	if err := api.CheckKey(data.Key); err != nil && mayMeanTrimmed {
+		return req.pageWith("key", trimmed), nil
+	} else if err != nil {
 		return nil, err
 	}
-	chosen := req.FormValue("policy")
 	list, err := policiesToCheck(req, chosen)
 	if err != nil {
 		return nil, err
@@ -137,8 +154,8 @@ func keyPage(req *pageRequest) (any, error) {
 
 	data.Denials.loadPolicies(req)
 	active := activePolicies(data.Key, top, data.Denials.DenialList)
-	refills := []string{"reset", "refund", "refunded-before", "refunded-less", "unblock", "refill", "resume"}
-	if slices.Contains(refills, req.FormValue("done")) {
+	refills := []string{"reset", "unblock", "refill", "resume"}
+	if done := req.FormValue("done"); slices.Contains(refills, done) || strings.HasPrefix(done, "refund") {
 		active[chosen] = true // that may have removed the last trace
 	}
 	known := len(active) > 0
@@ -147,16 +164,22 @@ func keyPage(req *pageRequest) (any, error) {
 		b.RecentDenials = data.Denials.recent(b.part.Name)
 		known = known || b.Seen || b.Problem != nil || b.HistoryProblem != nil ||
 			b.isNamed(data.Key)
+	}
+	plans := plansOnOffer(data.Key, buckets)
+	for _, b := range buckets {
+		sharesPlan := slices.ContainsFunc(b.Plans(), func(plan string) bool { return plans[plan] })
 		switch {
-		case b.needsCard(), b.Name == chosen && (!b.Anonymous || b.mayBeAnonymous()):
+		case b.needsCard(), sharesPlan, b.Name == chosen && (!b.Anonymous || b.mayBeAnonymous()):
 			data.Buckets = append(data.Buckets, b)
 		case !b.Anonymous:
 			data.Unseen = append(data.Unseen, b.Name)
 		}
 	}
 	sortCards(data.Buckets, chosen)
-	mayMeanCaller := req.Method == http.MethodGet && req.FormValue("exact") == "" && req.FormValue("done") == ""
-	if caller := req.CallerKey("key"); caller != "" && mayMeanCaller && !known && isKnown(req, caller, list) {
+	if mayMeanTrimmed && !known {
+		return req.pageWith("key", trimmed), nil
+	}
+	if caller := req.CallerKey("key"); caller != "" && mayMeanOther && !known && isKnown(req, caller, list) {
 		return req.pageOfCaller("key"), nil
 	}
 	if !known && req.Method == http.MethodGet && chosen == "" {
@@ -171,11 +194,44 @@ func keyPage(req *pageRequest) (any, error) {
 		}
 	}
 	data.IsOnlyATag = !known && data.Customer != nil && data.Customer.Total > 0
-	if text := strings.TrimSpace(data.Key); !known && chosen == "" && text != "" {
-		data.Similar, err = findKeys(req, text, "", list)
-		data.Similar.Matches = slices.DeleteFunc(data.Similar.Matches, data.Customer.lists)
+	if known || chosen != "" || trimmed == "" {
+		return data, nil
+	}
+	data.Similar, err = findKeys(req, trimmed, "", list)
+	data.Similar.Matches = slices.DeleteFunc(data.Similar.Matches, data.Customer.lists)
+	if mayMeanOther && !data.IsOnlyATag && len(data.Similar.Matches) > 0 {
+		if to := data.pageOfSimilar(req, list); to != "" {
+			return to, nil
+		}
 	}
 	return data, err
+}
+
+// pageOfSimilar returns the page of the customer or the key that an unknown key probably means, or "".
+func (d *keyData) pageOfSimilar(req *pageRequest, list api.PolicyList) redirect {
+	if d.Customer != nil {
+		if tag := findTag(req, d.Customer.Tag, list); tag != "" {
+			return pageOfCustomer(tag, "")
+		}
+	}
+	if key := d.Similar.spelling(d.Key, func(key string) string { return key }); key != "" && key != d.Key {
+		return redirect("/ui/key?" + url.Values{"key": {key}, "typed": {d.Key}}.Encode())
+	}
+	return ""
+}
+
+// plansOnOffer returns the plans of the policies that know a key. An upgrade must also reach the other policies with
+// these plans, where an idle key leaves no trace. A key with a leading tag gets its plans on the customer's page.
+func plansOnOffer(key string, buckets []*bucket) map[string]bool {
+	plans := map[string]bool{}
+	for _, b := range buckets {
+		if leadingTag(key) == "" && (b.Seen || b.isNamed(key)) {
+			for _, plan := range b.Plans() {
+				plans[plan] = true
+			}
+		}
+	}
+	return plans
 }
 
 // sortCards puts the chosen policy first, followed by those with the latest denials.

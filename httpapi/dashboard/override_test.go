@@ -109,7 +109,7 @@ func checkAStalePageCancelsNothing(t *testing.T, f *fixture) {
 	f.override("saas", api.Override{Key: "stale", Plan: "pro"})
 	form := removalForm(f.page(page), "plan")
 	for _, other := range []string{"layer=boost", "layer=ban", "layer="} {
-		wantInOrder(t, f.follow(page, strings.Replace(form, "layer=plan", other, 1)), "nothing was removed")
+		wantInOrder(t, f.follow(page, strings.Replace(form, "layer=plan", other, 1)), "already been removed", "Plan pro")
 	}
 	f.override("saas", api.Override{Key: "stale", Plan: "max"})
 	wantInOrder(t, f.follow(page, form), "nothing was removed", "Plan max")

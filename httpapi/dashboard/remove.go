@@ -37,8 +37,10 @@ func removeLayer(req *pageRequest, policy, key string) (done string, err error) 
 	}
 	top := x.Override
 	id := removalOf(key, req.FormValue("layer"))
-	isAsShown := top != nil && top.Key == key && fmt.Sprint(top.Revision) == req.FormValue("revision")
-	if !isAsShown || len(removedBy(top, id)) == 0 {
+	if top == nil || top.Key != key || len(removedBy(top, id)) == 0 {
+		return "removed-before", nil
+	}
+	if fmt.Sprint(top.Revision) != req.FormValue("revision") {
 		return "not-removed", nil
 	}
 	query := url.Values{"key": {key}}

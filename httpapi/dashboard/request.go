@@ -150,9 +150,3 @@ func (req *pageRequest) within(timeout time.Duration) (*pageRequest, context.Can
 	hurried.Request = req.WithContext(ctx)
 	return &hurried, cancel
 }
-
-// formInt returns a field of the form, or 0.
-func (req *pageRequest) formInt(field string) int64 {
-	n, _ := strconv.ParseInt(req.FormValue(field), 10, 64)
-	return n
-}

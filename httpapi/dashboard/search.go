@@ -47,7 +47,7 @@ type search struct {
 
 // searchPage searches the chosen policy, or else the first maxPolicies.
 func searchPage(req *pageRequest) (any, error) {
-	text, chosen := strings.TrimSpace(req.FormValue("contains")), strings.TrimSpace(req.FormValue("policy"))
+	text, chosen := req.pasted("contains"), req.pastedName("policy")
 	if text == "" {
 		return &search{}, nil
 	}
@@ -118,6 +118,23 @@ func (s *search) run(req *pageRequest, only string, list api.PolicyList, timeout
 	return s.trim(), nil
 }
 
+// spelling returns text if a part of some match is exactly that, or else the only part that differs just in case, or "".
+func (s *search) spelling(text string, partOf func(key string) string) string {
+	var found []string
+	for _, m := range s.Matches {
+		if part := partOf(m.Key); strings.EqualFold(part, text) && !slices.Contains(found, part) {
+			found = append(found, part)
+		}
+	}
+	switch {
+	case slices.Contains(found, text):
+		return text
+	case len(found) == 1:
+		return found[0]
+	}
+	return ""
+}
+
 func shortestFirst(a, b [2]string) int {
 	return cmp.Or(cmp.Compare(len(a[0]), len(b[0])), slices.Compare(a[:], b[:]))
 }
@@ -186,6 +203,9 @@ func fullNames(policies ...api.Policy) (names []string) {
 	return names
 }
 
+// isForOthers reports whether o is for a group of keys that has no page.
+func isForOthers(o api.Override) bool { return overrides.IsShared(o) && tagOfPattern(o.Key) == "" }
+
 func (s *search) readOverrides(req *pageRequest, policy string) error {
 	query := url.Values{"contains": {s.Text}}
 	for read := 0; req.Context().Err() == nil; {
@@ -194,10 +214,10 @@ func (s *search) readOverrides(req *pageRequest, policy string) error {
 			return err
 		}
 		read += len(list.Overrides) + len(list.Bans)
-		for _, o := range slices.DeleteFunc(list.Overrides, overrides.IsShared) {
+		for _, o := range slices.DeleteFunc(list.Overrides, isForOthers) {
 			s.add(o.Key, policy, "overrides")
 		}
-		for _, o := range slices.DeleteFunc(list.Bans, overrides.IsShared) {
+		for _, o := range slices.DeleteFunc(list.Bans, isForOthers) {
 			s.add(o.Key, policy, "bans")
 		}
 		// A text such as "cus" may match a million plans, and the page then asks for more of the name anyway.

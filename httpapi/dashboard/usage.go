@@ -3,6 +3,7 @@ package dashboard
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net/url"
 	"slices"
 	"strings"
@@ -27,6 +28,8 @@ type usageData struct {
 	HasOverflow    bool
 	HasUnconfirmed bool
 	Download       string // a URL
+
+	query url.Values // of Download
 }
 
 // usageRow is an [api.Usage] with what a page needs to show it.
@@ -115,11 +118,17 @@ func (req *pageRequest) filledIn(names ...string) url.Values {
 
 // usageQuery returns the parameters of GET /v1/usage that the form asks for.
 func usageQuery(req *pageRequest) url.Values {
-	query := req.filledIn("policy", "search", "prefix", "limit_name", "above", "window")
-	if above := query.Get("above"); above != "" { // the form has a number
+	query := req.filledIn("policy", "prefix", "window")
+	if search := req.pasted("search"); search != "" {
+		query.Set("search", search)
+	}
+	if name := req.pastedName("limit_name"); name != "" {
+		query.Set("limit_name", name)
+	}
+	if above := req.pasted("above"); above != "" { // the form has a number
 		query.Set("above", strings.TrimSuffix(above, "%")+"%")
 	}
-	if date := strings.TrimSpace(req.FormValue("date")); date != "" {
+	if date := req.pasted("date"); date != "" {
 		query.Set("window", date)
 	}
 	return query
@@ -128,7 +137,7 @@ func usageQuery(req *pageRequest) url.Values {
 // usagePage lists the keys of a policy. That reads every bucket, so the page must not refresh itself.
 func usagePage(req *pageRequest) (any, error) {
 	query := usageQuery(req)
-	data := usageData{Name: query.Get("policy"), Download: "/ui/usage.csv?" + query.Encode()}
+	data := usageData{Name: query.Get("policy"), Download: "/ui/usage.csv?" + query.Encode(), query: maps.Clone(query)}
 	switch window := cmp.Or(query.Get("window"), api.WindowCurrent); window {
 	case api.WindowCurrent, api.WindowPrevious, api.WindowAll:
 		data.Window = window
@@ -154,6 +163,16 @@ func usagePage(req *pageRequest) (any, error) {
 	data.HasOverflow = slices.ContainsFunc(list.Usage, func(u api.Usage) bool { return u.Overflow })
 	data.HasUnconfirmed = slices.ContainsFunc(list.Usage, func(u api.Usage) bool { return u.Unconfirmed > 0 })
 	return data, nil
+}
+
+// DownloadAll returns the URL of the CSV with all kept windows, or "" if that has nothing more.
+func (d usageData) DownloadAll() string {
+	if d.Window == api.WindowAll || !slices.ContainsFunc(d.Limits(), func(l api.Limit) bool { return l.Keep > 0 }) {
+		return ""
+	}
+	query := maps.Clone(d.query)
+	query.Set("window", api.WindowAll)
+	return "/ui/usage.csv?" + query.Encode()
 }
 
 // KeepsAccounts reports whether rows can say how their tokens were paid.

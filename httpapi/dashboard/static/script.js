@@ -187,10 +187,20 @@ addEventListener("htmx:afterSwap", () => {
   scrollTo(scrollX, before.top);
 });
 
+// A double click submits a form once. Its second click may land on the next page, whose buttons have moved.
+const changesData = form => form?.matches("main form[method=post]");
+addEventListener("click", e => e.detail > 1 && changesData(e.target.closest("button")?.form) && e.preventDefault());
+let submittedAt = -Infinity;
+addEventListener("submit", e => {
+  if (!changesData(e.target)) return;
+  if (e.timeStamp - submittedAt < 10_000) e.preventDefault(); // not forever, because the visitor can stop a request
+  else submittedAt = e.timeStamp;
+});
+
 // The result of a form is reported once, because it may no longer be true after Back or a reload.
 const address = new URL(location);
 if (address.searchParams.has("done")) {
-  ["done", "replaced"].forEach(name => address.searchParams.delete(name));
+  ["done", "replaced", "bill"].forEach(name => address.searchParams.delete(name));
   history.replaceState(null, "", address);
 }
 addEventListener("pageshow", e => e.persisted && location.reload());
