@@ -110,7 +110,8 @@ func TestASearchMakesOnePass(t *testing.T) {
 	wantWithout(t, page, "k706")
 
 	n.lacksShard = true
-	testutil.Equal(t, "the page while a shard is down", n.mustSend("GET", "/ui/search?contains=K7", ""), page)
+	results, _, _ := strings.Cut(page, "As of") // the time may differ
+	testutil.Contains(t, "the page while a shard is down", n.mustSend("GET", "/ui/search?contains=K7", ""), results)
 }
 
 func TestAPageReadsOnlyTheOverridesThatItShows(t *testing.T) {
