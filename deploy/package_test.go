@@ -77,17 +77,21 @@ func TestPackagesCanBeInstalledAndRemoved(t *testing.T) {
 		"rpm --install --nodeps /mnt/*.rpm": "rpm --erase rlstore",
 	} {
 		run(t, "unshare", "--mount", "sh", "-ec", inOverlay, "sh", dir, install+`
-unit=/usr/lib/systemd/system/rlstore.service
 cmp /usr/share/doc/rlstore/copyright /mnt/deb/usr/share/doc/rlstore/copyright
 diff -r /usr/share/rlstore /mnt/deb/usr/share/rlstore
-systemd-analyze verify $unit
-perl -e 'do "/etc/needrestart/conf.d/rlstore.conf"; my %rules = %{$nrconf{override_rc}};
-	exit !grep { "rlstore.service" =~ $_ && !$rules{$_} } keys %rules'
-systemd-analyze security --offline=true --threshold=20 $unit
+for name in rlstore rlstore-edge rlstore-edge@2; do
+	systemd-analyze verify $name.service
+	systemd-analyze security --offline=true --threshold=20 $name.service
+	perl -e 'do "/etc/needrestart/conf.d/rlstore.conf"; my %rules = %{$nrconf{override_rc}};
+		exit !grep { $ARGV[0] =~ $_ && !$rules{$_} } keys %rules' $name.service
+done
+test -z "$(find /etc/systemd/system -name 'rlstore*')"
+setpriv --reuid=rlstore-edge --regid=rlstore-edge --clear-groups test -r /etc/rlstore/edge.yaml
 sed -i 's/^#\([a-z]\)/\1/' /etc/rlstore/rlstore.yaml
 setpriv --reuid=rlstore /usr/bin/rlstore config print --config /etc/rlstore/rlstore.yaml
 mkdir -p /var/lib/rlstore/groups
 `+remove+`
-test ! -e /usr/bin/rlstore -a ! -e $unit -a -d /var/lib/rlstore/groups`)
+test -z "$(find /usr/lib/systemd/system -name 'rlstore*')"
+test ! -e /usr/bin/rlstore -a -d /var/lib/rlstore/groups`)
 	}
 }

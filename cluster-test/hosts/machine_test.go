@@ -120,7 +120,7 @@ func boot(t *testing.T, name string, number int) *machine {
 	})
 	m.destroy = sync.OnceFunc(func() {
 		if t.Failed() {
-			out, _ := m.try("journalctl -u rlstore -n 30 --no-pager")
+			out, _ := m.try("journalctl -u 'rlstore*' -n 30 --no-pager")
 			t.Logf("the journal of %s ends with:\n%s", name, out)
 		}
 		exec.Command("ip", "link", "delete", id).Run()

@@ -23,7 +23,7 @@ clean_up() {
 trap clean_up EXIT
 
 # The packages come from this machine's own sources, with its proxy.
-packages=systemd,systemd-sysv,dbus,ca-certificates,curl,needrestart,openssh-server
+packages=systemd,systemd-sysv,dbus,ca-certificates,curl,logrotate,needrestart,openssh-server
 base=$cache/base-$(cksum <<<"$packages" | cut -d' ' -f1)
 if [[ ! -d $base ]]; then
 	mapfile -t sources < <(find /etc/apt/sources.list* -type f -size +0 \( -name '*.list' -o -name '*.sources' \))

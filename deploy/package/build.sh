@@ -12,8 +12,12 @@ trap 'rm -rf "$work"' EXIT
 
 root=$work/root
 install -D -m 755 "$binary" "$root/usr/bin/rlstore"
-install -D -m 644 -t "$root/usr/lib/systemd/system" "$here/rlstore.service"
-install -D -m 644 -t "$root/etc/rlstore" "$here/rlstore.yaml"
+install -D -m 644 -t "$root/usr/lib/systemd/system" "$here/rlstore.service" "$here/rlstore-edge.service"
+# A further edge shares the first one's settings, and takes its own addresses from /etc/default/rlstore-edge-NAME.
+sed -e 's/^Description=.*/& %i/' -e 's|^EnvironmentFile=-\(.*\)|&\nEnvironmentFile=\1-%i|' "$here/rlstore-edge.service" |
+	install -m 644 /dev/stdin "$root/usr/lib/systemd/system/rlstore-edge@.service"
+install -D -m 644 -t "$root/etc/rlstore" "$here/rlstore.yaml" "$here/edge.yaml"
+install -D -m 644 "$here/edge-logrotate" "$root/etc/logrotate.d/rlstore-edge"
 install -D -m 644 "$here/logrotate" "$root/etc/logrotate.d/rlstore"
 install -D -m 644 "$here/needrestart.conf" "$root/etc/needrestart/conf.d/rlstore.conf"
 install -d -m 755 "$root/usr/share/rlstore"
@@ -46,12 +50,14 @@ $(cat "$here/before-remove.sh")
 %files
 %defattr(-, root, root)
 /usr/bin/rlstore
-/usr/lib/systemd/system/rlstore.service
+/usr/lib/systemd/system/rlstore*.service
 /usr/share/doc/rlstore
 /usr/share/rlstore
 %dir /etc/rlstore
 %config(noreplace) /etc/rlstore/rlstore.yaml
+%config(noreplace) /etc/rlstore/edge.yaml
 %config(noreplace) /etc/logrotate.d/rlstore
+%config(noreplace) /etc/logrotate.d/rlstore-edge
 %config(noreplace) /etc/needrestart/conf.d/rlstore.conf
 END
 	declare -A rpm_arch=([amd64]=x86_64 [arm64]=aarch64)
@@ -62,8 +68,7 @@ END
 build_deb() {
 	install -D -m 755 "$here/after-install.sh" "$root/DEBIAN/postinst"
 	install -m 755 "$here/before-remove.sh" "$root/DEBIAN/prerm"
-	printf '%s\n' /etc/rlstore/rlstore.yaml /etc/logrotate.d/rlstore /etc/needrestart/conf.d/rlstore.conf \
-		>"$root/DEBIAN/conffiles"
+	find "$root/etc" -type f -printf '/etc/%P\n' | LC_ALL=C sort >"$root/DEBIAN/conffiles"
 	cat >"$root/DEBIAN/control" <<END
 Package: rlstore
 Version: $version
