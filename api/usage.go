@@ -39,7 +39,7 @@ type UsageQuery struct {
 	Search    string // only keys that contain this text, in any case
 	Above     string // only rows that have used more than this share of their limit, such as "80%"
 	Window    string // "" means WindowCurrent; or a date or time inside the window, such as "2026-11-05"
-	Limit     int    // how many rows; 0 means DefaultUsageRows, or all rows in CSV and with EndedAfter or EndedBy
+	Limit     int    // how many rows; 0 means DefaultUsageRows for WindowCurrent in JSON, and otherwise all or an error
 	Wide      bool   // CSV gets included, from_credits, owed and overage even if the policy has no credits or overage
 
 	// EndedAfter and EndedBy are an alternative to Window. Each is a date or time, and together they select the

@@ -30,6 +30,10 @@ func TestAnExportHasAllRowsOrFails(t *testing.T) {
 	s.Advance(31 * day)
 	testutil.Equal(t, "the rows", strings.Count(s.list("ended_after=2026-01-01"), "Jan1-Feb1"), 1500)
 	s.wantNoExport("ended_after=2026-01-01&limit=1499", "1500 rows")
+	for _, window := range []string{"previous", "all", "2026-01-15"} {
+		testutil.Equal(t, "the rows of "+window, strings.Count(s.list("window="+window), "Jan1-Feb1"), 1500)
+	}
+	testutil.Equal(t, "the largest rows", strings.Count(s.list("window=previous&limit=7"), "Jan1-Feb1"), 7)
 
 	s.Advance(62 * day)
 	s.wantNoExport("ended_after=2026-01-01", "2026-02-01T00:00:00Z")

@@ -21,7 +21,10 @@ const (
 func (r *Reporter) Largest(ctx context.Context, q api.UsageQuery,
 	reserve func(bytes int) error) (api.UsageList, error) {
 	n := cmp.Or(q.Limit, api.DefaultUsageRows)
-	if isExport(&q) {
+	// A finished window is read for bills, so only an explicit limit may cut it short.
+	mayBeFinished := cmp.Or(q.Window, api.WindowCurrent) != api.WindowCurrent
+	needsAll := isExport(&q) || mayBeFinished && q.Limit == 0
+	if needsAll {
 		n = cmp.Or(q.Limit, api.MaxUsageRows)
 	}
 	list := api.UsageList{Usage: []api.Usage{}}
@@ -53,7 +56,7 @@ func (r *Reporter) Largest(ctx context.Context, q api.UsageQuery,
 		}
 		return nil
 	})
-	if err == nil && isExport(&q) && list.Total > n { // its caller would go on after the rows that it hasn't seen
+	if err == nil && needsAll && list.Total > n { // its caller would go on after the rows that it hasn't seen
 		err = api.NewProblem(api.Conflict,
 			"the export has %d rows, but its limit is %d; ask for CSV without a limit to get all of them", list.Total, n)
 	}

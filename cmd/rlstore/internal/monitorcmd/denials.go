@@ -96,6 +96,10 @@ func runDenials(ctx context.Context, a *cli.App, c *client.Client, q api.DenialQ
 		defer printRules(ctx, a, c, list.Denials)
 	}
 	gaps := describe.DenialGaps(list)
+	const mayBeMore = "There may be more. Raise --limit, or narrow the search."
+	if len(list.Denials) == q.Limit { // for JSON
+		list.Incomplete = append(list.Incomplete, mayBeMore)
+	}
 	return a.Print(list, func(w io.Writer) {
 		switch {
 		case len(list.Denials) > 0:
@@ -131,7 +135,7 @@ func runDenials(ctx context.Context, a *cli.App, c *client.Client, q api.DenialQ
 				"See docs/crawlers.md#make-room.")
 		}
 		if len(list.Denials) == q.Limit {
-			fmt.Fprintln(w, "\nThere may be more. Raise --limit, or narrow the search.")
+			fmt.Fprintln(w, "\n"+mayBeMore)
 		}
 		for _, gap := range gaps {
 			fmt.Fprintf(w, "\n%s\n", gap)
