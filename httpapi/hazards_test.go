@@ -38,6 +38,9 @@ func TestAHarmfulEditIsRefusedUnlessForced(t *testing.T) {
 		second = `{"rate":5,"per":"1s"}`
 		month  = `{"rate":9,"per":"month"}`
 		daily  = `{"rate":7,"per":"24h"}`
+
+		unkept  = `{"name":"m","rate":9,"per":"month"}`
+		prepaid = `{"name":"m","rate":9,"per":"month","keep":1,"credits":true}`
 	)
 	ban := func(id string) string { return `PUT /overrides {` + id + `,"action":"ban"}` }
 	for name, c := range map[string]struct {
@@ -51,6 +54,11 @@ func TestAHarmfulEditIsRefusedUnlessForced(t *testing.T) {
 		"a removed unnamed limit": {limitsOf(second, month), []string{"PUT  " + limitsOf(month)}, "write name: limit-2"},
 		"a limit with the same period": {limitsOf(daily, `{"rate":8,"per":"24h"}`),
 			[]string{"PUT  " + limitsOf(`{"rate":1,"per":"24h"}`, daily, `{"rate":8,"per":"24h"}`)}, "write name: limit-1"},
+		"no keep":         {limitsOf(perMonth), []string{"PUT  " + limitsOf(unkept)}, "write keep: 1"},
+		"no credits":      {limitsOf(prepaid), []string{"PUT  " + limitsOf(perMonth)}, "write credits: true"},
+		"no billed limit": {limitsOf(perSecond, perMonth), []string{"PUT  " + unbilled + "}"}, `lose its billed limit "m"`},
+		"no anonymous bill": {unbilled + `,"anonymous":` + limitsOf(perMonth) + "}", []string{"PUT  " + unbilled + "}"},
+			`p:anonymous would lose its billed limit "m"`},
 		"a renamed quota": {limitsOf(perMonth), []string{"PUT  " + limitsOf(month)}, "write name: m"},
 		"an echoed burst": {withPlans + "}", []string{"PUT  " + strings.Replace(withPlans, `"rate":5,`, `"rate":6,"burst":5,`, 1) + "}"},
 			"plan pro of policy p would get a burst of 5 instead of 50"},
@@ -142,8 +150,12 @@ func TestRoutineEditsNeedNoForce(t *testing.T) {
 			put(`"key":"k","limits":[` + perSecond + `]`), "PUT  " + limitsOf(perSecond, `{"name":"e","rate":9,"per":"24h"}`)},
 		"retiring a quota in a file": {"PUT  " + limitsOf(perSecond, perMonth),
 			put(`"key":"k","from_file":true,"limits":[` + perSecond + `,` + perMonth + `]`),
-			put(`"key":"k","from_file":true,"limits":[` + perSecond + `]`), "PUT  " + unbilled + "}"},
-		"a purge": {"PUT  " + unbilled + "}", put(`"key":"k","action":"ban"`), "DELETE ?purge=true "},
+			put(`"key":"k","from_file":true,"limits":[` + perSecond + `]`), "PUT ?force=true " + unbilled + "}"},
+		"another keep": {"PUT  " + limitsOf(`{"name":"m","rate":9,"per":"month","keep":12}`), "PUT  " + limitsOf(perMonth)},
+		"removing an unbilled quota": {"PUT  " + limitsOf(perSecond, `{"name":"m","rate":9,"per":"month"}`),
+			"PUT  " + unbilled + "}"},
+		"deleting a temporary ban": {"PUT  " + unbilled + "}", put(`"key":"k","action":"ban","ttl":"1h"`), "DELETE  "},
+		"a purge":                  {"PUT  " + unbilled + "}", put(`"key":"k","action":"ban"`), "DELETE ?purge=true "},
 		"a file after a billing day": {"PUT  " + withPlans + "}", put(`"key":"k","plan":"pro","starts_on":17`),
 			put(`"key":"k","from_file":true,"limits":[` + perMonth + `]`)},
 		"a further source": {"PUT  " + checkBy(`"header:K"`), put(`"key":"k","action":"ban"`), "PUT  " + checkBy(`"header:K","address"`)},

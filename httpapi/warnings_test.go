@@ -39,7 +39,7 @@ func TestAnEditGetsItsWarnings(t *testing.T) {
 		"a lifted ban": {billed, []string{`PUT /overrides {"key":"k","action":"ban"}`,
 			`PATCH /overrides {"put":[{"key":"k","plan":"pro"}],"delete":[{"key":"k","action":"ban"}]}`}, ""},
 		"a rename":    {plain, []string{`PUT  {"limits":[{"name":"b","rate":5,"per":"1s"}]}`}, `name it "a"`},
-		"credits":     {`{"limits":[` + month + `,"credits":true}]}`, []string{`PUT  {"limits":[` + month + `}]}`}, "turns credits off"},
+		"credits":     {`{"limits":[` + month + `,"credits":true}]}`, []string{`PUT ?force=true {"limits":[` + month + `}]}`}, "turns credits off"},
 		"a pool":      {plain, []string{"PUT  " + pooled + "}"}, "will start full again"},
 		"a ban above": {billed, []string{`PUT /overrides {"key":"a*","action":"ban"}`, `PUT /overrides {"key":"aü","plan":"pro"}`}, `a\u00fc stays banned`},
 		"a long key": {billed, []string{`PUT /overrides {"key":"*","action":"ban"}`,

@@ -166,7 +166,7 @@ func TestUsageFollowsEdits(t *testing.T) {
 	s.want("window=all", "a m 41/100 Feb1-Feb20, a m 5/20 Mar17-Mar22, a m 2/20 Feb20-Mar17")
 	s.want("window=previous", "a m 5/20 Mar17-Mar22, a m 2/20 Feb20-Mar17")
 
-	s.must("PUT", "/v1/policies/plan", strings.Replace(monthly, ", keep: 2", "", 1))
+	s.must("PUT", "/v1/policies/plan?force=true", strings.Replace(monthly, ", keep: 2", "", 1))
 	s.want("", "a m 5/100 Mar1-Apr1")
 }
 
@@ -432,7 +432,7 @@ func TestRowsOutliveTheEditsThatWouldNoLongerKeepThem(t *testing.T) {
 	s.take("a", 7)
 	s.must("POST", "/v1/take", `{"policy":"plan","key":"b","cost":30,"anonymous":true}`)
 	s.Advance(31 * day)
-	s.must("PUT", "/v1/policies/plan", strings.Replace(monthly, ", keep: 2", "", 1))
+	s.must("PUT", "/v1/policies/plan?force=true", strings.Replace(monthly, ", keep: 2", "", 1))
 	s.want("window=previous", "a m 7/100 Jan1-Feb1")
 	testutil.Contains(t, "the anonymous usage", s.must("GET", "/v1/usage?policy=plan:anonymous&window=all", ""), `"used":30`)
 }

@@ -68,6 +68,26 @@ func renamed(subject string, old, next []api.Limit) (list []Hazard) {
 	return list
 }
 
+// endedBilling finds the billed limits that an edit removes, or leaves without keep or credits.
+func endedBilling(policyName string, old, next []api.Limit) (list []Hazard) {
+	for i, l := range successors(old, next) {
+		name := old[i].Name
+		switch {
+		case l == nil && isBilled(old[i]):
+			list = append(list, hazard("policy %s would lose its billed limit %q, so later tokens would be missing "+
+				"from bills; to stop only the denials, give it a very high rate", policyName, name))
+		case l == nil:
+		case old[i].Keep > 0 && l.Keep == 0:
+			list = append(list, hazard("limit %q of policy %s would lose keep, so later tokens would be missing "+
+				"from bills; write keep: %d in it", name, policyName, old[i].Keep))
+		case old[i].Credits && !l.Credits:
+			list = append(list, hazard("limit %q of policy %s would lose credits, so keys couldn't spend their "+
+				"balances on it; write credits: true in it", name, policyName))
+		}
+	}
+	return list
+}
+
 func hasLongCounts(limits []api.Limit) bool {
 	return slices.ContainsFunc(limits, func(l api.Limit) bool { return matters(l, longPeriod) })
 }

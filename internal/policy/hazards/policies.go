@@ -28,6 +28,9 @@ func OfPolicy(stored Stored, next *api.Policy) []Hazard {
 				"when a window begins", a.Name))
 		}
 	}
+	for a, b := old, next; a != nil; a, b = policy.AnonymousPart(a), anonymousOrOwn(b) {
+		list = append(list, endedBilling(a.Name, a.Limits, b.Limits)...)
+	}
 	return slices.Concat(list, pinnedBursts(old, next), plansWithoutOverage(old, next), ofContracts(stored, next),
 		ofCheck(stored, next))
 }
@@ -112,7 +115,7 @@ func ofCheck(stored Stored, next *api.Policy) (list []Hazard) {
 // OfDeletion returns the hazards of deleting a stored policy.
 func OfDeletion(stored Stored) []Hazard {
 	isLost := func(o *api.Override) bool {
-		return !o.FromFile && (policy.IsPlanOrBan(o) || !overrides.IsTemporary(o))
+		return !o.FromFile && (o.Plan != "" || !overrides.IsTemporary(o))
 	}
 	var lost tally
 	for o := range stored.Overrides {
