@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
 const overridesPath = "/v1/policies/api/overrides"
@@ -81,4 +82,30 @@ func TestAListOfOverridesCanBeFiltered(t *testing.T) {
 		}
 	}
 	wantProblem(t, node.get(overridesPath+"?action=block"), api.InvalidRequest, "action must be")
+}
+
+func TestAListingSelectsTargetsByTheirPermanentLayers(t *testing.T) {
+	node := newTestNode(t)
+	node.edit("PUT  "+withPlans+"}", "")
+	for _, fields := range []string{
+		`"key":"sold","plan":"pro"`, `"key":"filed","plan":"pro","from_file":true`, `"key":"banned","action":"ban"`,
+		`"key":"filedban","action":"ban","from_file":true`, `"key":"deal","limits":[{"name":"a","rate":7}]`,
+		`"key":"exempt","action":"allow"`, `"key":"exempt","action":"deny","ttl":"1h"`,
+	} {
+		testutil.Between(t, fields, node.edit("PUT /overrides {"+fields+"}", "").StatusCode, 200, 201)
+	}
+	for layers, want := range map[string]string{
+		"file": " filed filedban", "allow,contract": " deal exempt", "deny": "",
+	} {
+		list, got := decodeInto[api.OverrideList](t, node.get("/v1/policies/p/overrides?layers="+layers)), ""
+		for _, o := range append(list.Overrides, list.Bans...) {
+			got += " " + o.Key
+		}
+		testutil.Equal(t, layers, got, want)
+	}
+	node.edit("DELETE /overrides?key=filed ", "")
+	node.edit(`PUT /overrides {"key":"exempt","plan":"pro"}`, "")
+	left := decodeInto[api.OverrideList](t, node.get("/v1/policies/p/overrides?layers=file,allow"))
+	testutil.Equal(t, "overrides after their layers have ended", len(left.Overrides), 0)
+	wantProblem(t, node.get("/v1/policies/p/overrides?layers=file,"), api.InvalidRequest, "each item of layers")
 }

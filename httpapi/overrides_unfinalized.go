@@ -5,9 +5,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
-	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
-	"github.com/rlstore/rlstore/internal/policy/policydoc"
 	"github.com/rlstore/rlstore/internal/util/backoff"
 	"github.com/rlstore/rlstore/internal/wire/formats"
 )
@@ -105,8 +103,10 @@ func (l *policyLookup) storeStep(edit api.OverrideEdit, c catalogfsm.Condition,
 func (l *policyLookup) inFormat10(edit api.OverrideEdit) (out api.OverrideEdit, hasMore bool, err error) {
 	p, now := l.view.Policy(l.name), l.h.Catalog.CatalogTime()
 	out = api.OverrideEdit{Put: slices.Clone(edit.Put), Reason: edit.Reason}
+	limitsOf := func(part *api.Policy, id api.OverrideID) []api.Limit { return limitsOfID(p, part, id, now) }
 	for i := range out.Put {
-		if err := l.makeList(p, &out.Put[i], now); err != nil {
+		o := &out.Put[i]
+		if err := overrides.MakeList(&p.Doc, o, p.Stacks(o.ID(), now), limitsOf, l.hasSpent); err != nil {
 			return out, false, err
 		}
 	}
@@ -134,43 +134,3 @@ func (l *policyLookup) inFormat10(edit api.OverrideEdit) (out api.OverrideEdit, 
 	}
 	return out, hasMore, nil
 }
-
-// makeList replaces the changes of a write, if it has any, by a list of all limits.
-func (l *policyLookup) makeList(p *catalogfsm.Policy, o *api.Override, now uint64) error {
-	if o.Limits == nil {
-		return nil
-	}
-	id := o.ID()
-	stacks := p.Stacks(id, now)
-	current := limitsOfID(p, policydoc.PartsFor(&p.Doc, id)[0], id, now)
-	if overrides.IsWholeList(&p.Doc, o, stacks, current) {
-		return overrides.SetList(o, overrides.WholeList(&p.Doc, o, current))
-	}
-	stacks = overrides.WithoutFileEntry(stacks, o)
-	if err := overrides.CheckMergeKeeps(&p.Doc, o, stacks); err != nil {
-		return err
-	}
-	mergedIn := func(part *api.Policy) []api.Limit {
-		if o.FromFile { // it inherits nothing from the entry that it replaces
-			return overrides.MergedList(&p.Doc, o, overrides.Shape(&p.Doc, part, stacks))
-		}
-		return overrides.MergedList(&p.Doc, o, limitsOfID(p, part, id, now))
-	}
-	list, anonymous := mergedIn(&p.Doc), policy.AnonymousPart(&p.Doc)
-	hasTerms := func(stack *api.Override) bool { return slices.ContainsFunc(overrides.Of(stack), isNoAction) }
-	if anonymous == nil || slices.ContainsFunc(stacks, hasTerms) || slices.Equal(list, mergedIn(anonymous)) {
-		return overrides.SetList(o, list)
-	}
-	// The list replaces the limits of both parts, so a wrong guess would change all numbers.
-	usesOwn, usesAnonymous := l.hasSpent(&p.Doc, id.Key+id.Network), l.hasSpent(anonymous, id.Key+id.Network)
-	switch {
-	case usesAnonymous && !usesOwn:
-		list = mergedIn(anonymous)
-	case usesAnonymous || !usesOwn && policydoc.MayBeAnonymous(&p.Doc, id):
-		return overrides.NeedsFinalizing("%.140q may use the anonymous limits or the others, "+
-			"and the write doesn't list all limits", id)
-	}
-	return overrides.SetList(o, list)
-}
-
-func isNoAction(layer *api.Override) bool { return layer.Action == "" }

@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -138,4 +139,16 @@ func (q *query) choice(name string, values ...string) string {
 		q.failf("%s must be %s, not %.40q", name, describe.Or(values), text)
 	}
 	return text
+}
+
+// choices is like [query.choice] for a comma-separated list. It returns nil if the parameter is not set.
+func (q *query) choices(name string, values ...string) (list []string) {
+	for item := range strings.SplitSeq(q.Get(name), ",") {
+		if text, ok := human.Choice(item, values...); ok {
+			list = append(list, text)
+		} else if q.Has(name) {
+			q.failf("each item of %s must be %s, not %.40q", name, describe.Or(values), text)
+		}
+	}
+	return list
 }

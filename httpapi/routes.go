@@ -81,8 +81,8 @@ var boundedRoutes = []Route{
 	route("policy-list", "GET /v1/policies?contains&after&limit&consistency", read, namespaced, (*Handler).listPolicies),
 	route("policy-post", "POST /v1/policies?reason&force", write, namespaced, (*Handler).putPolicy),
 	// These come before the policy routes below, whose pattern would also match these paths.
-	route("override-list", "GET /v1/policies/{name}/overrides?after&limit&action&contains&include", read, namespaced,
-		(*Handler).listOverrides),
+	route("override-list", "GET /v1/policies/{name}/overrides?after&limit&action&contains&layers&include", read,
+		namespaced, (*Handler).listOverrides),
 	route("override-put", "PUT /v1/policies/{name}/overrides?force&include", write, namespaced,
 		serveEdit((*Handler).putOverride)),
 	route("override-edit", "PATCH /v1/policies/{name}/overrides?reason&force&include", write, namespaced,

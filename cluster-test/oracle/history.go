@@ -12,6 +12,7 @@ type history struct {
 	changes []change // of its overrides: the last keptChanges, oldest first
 }
 
+// keptChanges is how many changes conditions can see. The older manual changes that format 11 keeps are only listed.
 const keptChanges = 20
 
 // change is a change of a policy's overrides.

@@ -33,6 +33,8 @@ type policyRepo struct {
 
 	// If set, it gets the requests that change something.
 	onChange atomic.Pointer[http.HandlerFunc]
+
+	listings atomic.Int64 // pages of overrides that were read
 }
 
 func newPolicyRepo(t *testing.T, stored string, files map[string]string) *policyRepo {
@@ -44,6 +46,9 @@ func newPolicyRepo(t *testing.T, stored string, files map[string]string) *policy
 		testutil.Must(t, os.WriteFile(path, []byte(text), 0o644))
 	}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		if req.Method == http.MethodGet && strings.HasSuffix(req.URL.Path, "/overrides") {
+			r.listings.Add(1)
+		}
 		switch onChange := r.onChange.Load(); {
 		case req.URL.Path == "/v1/cluster": // the store has no address of its own
 			fmt.Fprintf(w, `{"node_id":"n1","format":{"active":%d}}`, header.Newest)

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // expiresAt returns the cluster time at which ttl runs out. If ttl is 0, it returns 0, which means never.
@@ -91,9 +92,11 @@ func (cmd *Expire) apply(v *View, now uint64) *Result {
 		}
 		isChanged = true
 		rest := func(o *override) *override { return unexpired(o.withKinds(v.Format)) }
-		v.storePolicy(old.Doc, old.shortened(v.Revision, expired, rest), old.history.with(&api.PolicyRevision{
+		entry := &api.PolicyRevision{
 			Revision: v.Revision, Change: api.OverridesExpired, TimeNS: now, Expired: len(expired),
-		}))
+		}
+		change := overrideChange{PolicyRevision: entry, IsBulk: formats.BulkChanges.In(v.Format)}
+		v.storePolicy(old.Doc, old.shortened(v.Revision, expired, rest), old.history.withOverrideChange(change))
 		v.noteOverrideEdits(old.Doc.Name, expired)
 	}
 	return &Result{Unchanged: !isChanged && len(v.tokens) == tokens}

@@ -25,7 +25,7 @@ See docs/decisions/0021-formats.md.`
 func TestANewFieldNeedsANewFormat(t *testing.T) {
 	fields := map[string]bool{}
 	for _, stored := range []any{ // all that decodeStrict reads
-		Command{}, storedHead{}, Token{}, pastPools{}, api.Policy{}, api.PolicyRevision{},
+		Command{}, storedHead{}, Token{}, pastPools{}, api.Policy{}, overrideChange{},
 		storedOverride{}, storedTerms{},
 	} {
 		collectFields(reflect.TypeOf(stored), fields)

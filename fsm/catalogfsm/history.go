@@ -8,13 +8,15 @@ import (
 )
 
 const (
-	// maxRevisions bounds both the documents and the override changes in a policy's history.
+	// maxRevisions bounds the documents in a policy's history, its latest override changes, and its manual ones.
 	maxRevisions = 20
 	// maxPastLimits caps the total number of limits in a policy's old documents, so a policy with many
 	// limits keeps fewer revisions.
 	maxPastLimits = 64
 	// plansPerLimit is how many plans count as one limit there.
 	plansPerLimit = 8
+	// maxManualEdit is the most changes in an edit that counts as manual, and not as part of a list.
+	maxManualEdit = 20
 )
 
 // Note records who made a change, when and why. It is purely informational.
@@ -27,16 +29,34 @@ type Note struct {
 // history holds the latest revisions of a policy. It is immutable.
 type history struct {
 	documents []*api.PolicyRevision // oldest first; the last is the current one
-	overrides []*api.PolicyRevision // changes of the overrides, oldest first
+	overrides []overrideChange      // oldest first; the last maxRevisions have no gaps
 }
 
-// with returns a copy of h with one more change.
-func (h history) with(r *api.PolicyRevision) history {
-	if r.Document == nil {
-		h.overrides = append(slices.Clone(h.overrides), r)
-		h.overrides = h.overrides[max(0, len(h.overrides)-maxRevisions):]
-		return h
+// overrideChange is a change of a policy's overrides, in its history.
+type overrideChange struct {
+	*api.PolicyRevision
+	// IsBulk marks an expiry or a batch of a long list, from format 11 on. It never displaces a manual change.
+	IsBulk bool `json:"bulk,omitempty"`
+}
+
+// withOverrideChange returns a copy of h with one more change of the overrides.
+func (h history) withOverrideChange(c overrideChange) history {
+	kept, manual := []overrideChange{}, 0
+	for _, c := range slices.Backward(append(slices.Clip(h.overrides), c)) {
+		if !c.IsBulk {
+			manual++
+		}
+		if len(kept) < maxRevisions || !c.IsBulk && manual <= maxRevisions {
+			kept = append(kept, c)
+		}
 	}
+	slices.Reverse(kept)
+	h.overrides = kept
+	return h
+}
+
+// with returns a copy of h with one more document.
+func (h history) with(r *api.PolicyRevision) history {
 	docs := append(slices.Clone(h.documents), r)
 	past := 0
 	first := len(docs) - 1
@@ -54,10 +74,10 @@ func (h history) with(r *api.PolicyRevision) history {
 // mayHaveRemoved reports whether an override may have been removed after a revision. It says so if h doesn't reach back
 // that far.
 func (h history) mayHaveRemoved(id api.OverrideID, since uint64) bool {
-	if len(h.overrides) == maxRevisions && h.overrides[0].Revision > since {
+	if n := len(h.overrides); n >= maxRevisions && h.overrides[n-maxRevisions].Revision > since {
 		return true
 	}
-	return slices.ContainsFunc(h.overrides, func(r *api.PolicyRevision) bool {
+	return slices.ContainsFunc(h.overrides, func(r overrideChange) bool {
 		namesIt := r.Change == removalOf(id) && r.Override == id.Key && r.Network == id.Network
 		return r.Revision > since && (namesIt || r.Removed > 0 || r.Expired > 0)
 	})
@@ -82,8 +102,11 @@ func (p *Policy) PoolMayHaveChanged() bool {
 // Revisions returns the retained changes, newest first.
 func (p *Policy) Revisions() []api.PolicyRevision {
 	list := []api.PolicyRevision{}
-	for _, r := range slices.Concat(p.history.documents, p.history.overrides) {
+	for _, r := range p.history.documents {
 		list = append(list, *r)
+	}
+	for _, c := range p.history.overrides {
+		list = append(list, *c.PolicyRevision)
 	}
 	slices.SortFunc(list, func(a, b api.PolicyRevision) int { return cmp.Compare(b.Revision, a.Revision) })
 	return list

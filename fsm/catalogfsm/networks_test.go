@@ -96,7 +96,7 @@ func TestAnEditThatExceedsABoundChangesNothing(t *testing.T) {
 	m := catalogWith(t, denials("network 10.0.0.0/8"))
 	before := m.View()
 	edit := &EditOverrides{Policy: "p", Delete: []api.OverrideID{{Network: "10.0.0.0/8"}}}
-	for i := range maxPrefixes + 1 {
+	for i := range MaxPrefixes + 1 {
 		edit.Put = append(edit.Put, denials(strings.Repeat("x", i)+"*")...)
 	}
 	if res := applyNext(t, m, 0, Command{EditOverrides: edit}); res.Err == nil || m.View() != before {

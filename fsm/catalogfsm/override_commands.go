@@ -146,12 +146,11 @@ func (cmd *EditOverrides) apply(v *View, now uint64) *Result {
 			"remove %d first", limit, v.overrideCount+added-limit)
 	}
 	if next.overrides.hasOutgrown(old.overrides) || next.bans.hasOutgrown(old.bans) {
-		return rejected(api.InvalidRequest,
-			"policy %s already has the maximum of %d different prefix lengths; "+
-				"use a pattern of the same length as an existing one",
-			cmd.Policy, maxPrefixes)
+		return &Result{Err: TooManyPrefixes(cmd.Policy)}
 	}
-	v.storePolicy(old.Doc, next, old.history.with(cmd.historyEntry(v, now, &edit)))
+	isBulk := formats.BulkChanges.In(v.Format) && len(cmd.Put)+len(cmd.Delete) > maxManualEdit
+	change := overrideChange{PolicyRevision: cmd.historyEntry(v, now, &edit), IsBulk: isBulk}
+	v.storePolicy(old.Doc, next, old.history.withOverrideChange(change))
 	v.noteOverrideEdits(cmd.Policy, slices.Concat(set, removed))
 	counts.Revision = v.Revision
 	return &Result{Edit: counts}

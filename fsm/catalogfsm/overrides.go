@@ -22,9 +22,15 @@ func maxOverrides(format uint8) int {
 	return 2_000_000
 }
 
-// maxPrefixes caps the number of distinct prefix lengths among a policy's patterns. A take needs a lookup for each
+// MaxPrefixes caps the number of distinct prefix lengths among a policy's patterns. A take needs a lookup for each
 // length.
-const maxPrefixes = 64
+const MaxPrefixes = 64
+
+// TooManyPrefixes returns the problem for an edit that exceeds [MaxPrefixes].
+func TooManyPrefixes(policyName string) *api.Problem {
+	return api.NewProblem(api.InvalidRequest, "policy %s would exceed the maximum of %d different prefix lengths; "+
+		"use a pattern of the same length as an existing one", policyName, MaxPrefixes)
+}
 
 // overrideTable holds the overrides of one policy, or its bans. It is immutable: an edit returns a new table that shares nearly all
 // its memory with the old one.
@@ -35,6 +41,7 @@ type overrideTable struct {
 
 	// Listings use these, so that they don't read all plans to find a few.
 	byAction sortedMap[override] // the allows and denies, by actionKey
+	forFiles sortedMap[override] // those that [override.concernsFiles] accepts, by sort key
 	ranges   sortedMap[keyRange] // of all keys and patterns, by their last sort key
 
 	// Takes use these.
@@ -139,7 +146,7 @@ func (t *overrideTable) get(id api.OverrideID) *override { return t.all.get(sort
 // with returns a copy of t with these overrides, which replace any with the same ids. Their own ids must differ.
 func (t *overrideTable) with(list ...*override) *overrideTable {
 	next := t.clone()
-	var keys, patterns, networks, expiring, actions []*override
+	var keys, patterns, networks, expiring, actions, forFiles []*override
 	var added []string
 	for _, o := range list {
 		old := t.all.get(o.sortKey)
@@ -147,6 +154,12 @@ func (t *overrideTable) with(list ...*override) *overrideTable {
 		next.countPlans(o, 1)
 		if old.isAllowOrDeny() {
 			next.byAction = next.byAction.without(old.actionKey())
+		}
+		if old.concernsFiles() {
+			next.forFiles = next.forFiles.without(old.sortKey)
+		}
+		if o.concernsFiles() {
+			forFiles = append(forFiles, o)
 		}
 		if old.nextExpiry() != 0 {
 			next.expiring = next.expiring.without(old.expiryKey())
@@ -175,6 +188,7 @@ func (t *overrideTable) with(list ...*override) *overrideTable {
 	next.all = sortedWith(next.all, sortKey, list...)
 	next.expiring = sortedWith(next.expiring, (*override).expiryKey, expiring...)
 	next.addToRanges(added)
+	next.forFiles = sortedWith(next.forFiles, sortKey, forFiles...)
 	next.byAction = sortedWith(next.byAction, (*override).actionKey, actions...)
 	next.keys, next.patterns = next.keys.with(sortKey, keys...), next.patterns.with((*override).prefix, patterns...)
 	next.networks = next.networks.with(networks...)
@@ -188,6 +202,9 @@ func (t *overrideTable) without(list ...*override) *overrideTable {
 		next.all = next.all.without(o.sortKey)
 		next.countPlans(o, -1)
 		next.dropRangeIfEmpty(o.sortKey)
+		if o.concernsFiles() {
+			next.forFiles = next.forFiles.without(o.sortKey)
+		}
 		if o.isAllowOrDeny() {
 			next.byAction = next.byAction.without(o.actionKey())
 		}
@@ -215,7 +232,7 @@ func (t *overrideTable) clone() *overrideTable {
 
 // hasOutgrown reports whether an edit of old has added more prefix lengths than a table may have.
 func (t *overrideTable) hasOutgrown(old *overrideTable) bool {
-	return len(t.prefixLengths) > max(maxPrefixes, len(old.prefixLengths))
+	return len(t.prefixLengths) > max(MaxPrefixes, len(old.prefixLengths))
 }
 
 // countLength adds delta to the number of patterns whose prefix has this length.

@@ -89,12 +89,12 @@ func TestOverridesAreBounded(t *testing.T) {
 		return applyNext(t, m, 1, Command{PutOverride: &PutOverride{Policy: "a", Override: o}})
 	}
 	applyNext(t, m, 1, Command{PutPolicy: &PutPolicy{Policy: testPolicy(t, "a", 1)}})
-	for n := range maxPrefixes {
+	for n := range MaxPrefixes {
 		if res := put(strings.Repeat("x", n) + "*"); res.Err != nil {
 			t.Fatal(res.Err)
 		}
 	}
-	if res := put(strings.Repeat("x", maxPrefixes) + "*"); res.Err == nil || res.Err.Code != api.InvalidRequest {
+	if res := put(strings.Repeat("x", MaxPrefixes) + "*"); res.Err == nil || res.Err.Code != api.InvalidRequest {
 		t.Errorf("one length too many: got %+v, want invalid-request", res)
 	}
 	if res := put("yyy*"); res.Err != nil {

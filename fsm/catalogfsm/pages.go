@@ -1,7 +1,9 @@
 package catalogfsm
 
 import (
+	"cmp"
 	"iter"
+	"slices"
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
@@ -34,8 +36,12 @@ func (p *Policy) OverrideList(after string, limit int, now uint64) api.OverrideL
 // OverrideFilter selects the overrides and bans that match all of its non-empty fields.
 type OverrideFilter struct {
 	Action   string
-	Contains string // a part of the key, in any case
+	Contains string   // a part of the key, in any case
+	Layers   []string // the target has a permanent layer with one of these names; see [LayerNames]
 }
+
+// LayerNames has the values of [OverrideFilter.Layers].
+var LayerNames = []string{api.KindFile, api.KindContract, api.ActionAllow, api.ActionDeny}
 
 // FindOverrides is like [Policy.OverrideList], but lists only what f selects. The totals count everything.
 func (p *Policy) FindOverrides(f OverrideFilter, after string, limit int, now uint64) api.OverrideList {
@@ -92,10 +98,21 @@ func (o *override) isAllowOrDeny() bool { return o != nil && o.action() != "" &&
 
 func (o *override) actionKey() string { return o.action() + " " + o.sortKey }
 
+// fileLayers are the layers that each 'policy apply' lists, so they have an index.
+var fileLayers = []string{api.KindFile, api.ActionAllow}
+
+// concernsFiles reports whether o, which may be nil, belongs in [overrideTable.forFiles].
+func (o *override) concernsFiles() bool {
+	return o.find(OverrideFilter{Layers: fileLayers}.namesLayer) != nil
+}
+
 // candidates iterates over a superset of what f selects, in order, starting at a sort key.
 func (t *overrideTable) candidates(f OverrideFilter, first string) iter.Seq[*override] {
 	source, prefix := t.all, ""
+	lacksIndex := func(layer string) bool { return !slices.Contains(fileLayers, layer) }
 	switch {
+	case f.Layers != nil && !slices.ContainsFunc(f.Layers, lacksIndex):
+		source = t.forFiles
 	case f.Contains != "":
 		return t.mayContain(f.Contains, first)
 	case f.Action != "" && f.Action != api.ActionBan:
@@ -113,7 +130,18 @@ func (t *overrideTable) candidates(f OverrideFilter, first string) iter.Seq[*ove
 // accepts reports whether f selects one of its candidates. f.Contains must be in lower case.
 func (f OverrideFilter) accepts(o *override) bool {
 	hasText := f.Contains == "" || strings.Contains(strings.ToLower(o.sortKey), f.Contains)
-	return hasText && (f.Action == "" || o.action() == f.Action)
+	hasAction := f.Action == "" || o.action() == f.Action
+	return hasText && hasAction && (f.Layers == nil || o.find(f.namesLayer) != nil)
+}
+
+func (f OverrideFilter) namesLayer(layer *override) bool {
+	if layer.expires != 0 {
+		return false
+	}
+	if isFromFile(layer) && slices.Contains(f.Layers, api.KindFile) {
+		return true
+	}
+	return slices.Contains(f.Layers, cmp.Or(layer.action(), layer.layerKind()))
 }
 
 // Overrides iterates over all overrides and bans.

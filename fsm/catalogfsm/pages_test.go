@@ -70,10 +70,11 @@ func TestAFilterVisitsFewOfManyPlans(t *testing.T) {
 		list = append(list, newOverride(api.Override{Key: fmt.Sprintf("{cus_%014d}", i), Plan: "pro"}, 0))
 	}
 	table := noOverrides.with(list...)
-	for f, most := range map[OverrideFilter]int{
+	for f, most := range map[*OverrideFilter]int{
 		{Action: api.ActionAllow}: 1, {Contains: "ACME"}: 3 * rangeKeys, {Contains: "12345"}: 3 * rangeKeys,
+		{Layers: fileLayers}: 1,
 	} {
-		testutil.Between(t, fmt.Sprint("visits for ", f), len(slices.Collect(table.candidates(f, ""))), 1, most)
+		testutil.Between(t, fmt.Sprint("visits for ", *f), len(slices.Collect(table.candidates(*f, ""))), 1, most)
 	}
 }
 

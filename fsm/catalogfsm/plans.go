@@ -46,10 +46,15 @@ func (t *overrideTable) countPlans(o *override, delta int) {
 func (t *overrideTable) checkPlans(doc *api.Policy) *api.Problem {
 	for _, plan := range slices.Sorted(maps.Keys(t.planKeys)) {
 		if _, ok := doc.Plans[plan]; !ok {
-			return api.NewProblem(api.Conflict, "plan %s can't be removed, because it has %s; move its keys to another "+
-				"plan first; 'rlstore policy override list %s --plan %[1]s' shows them",
-				plan, describe.Count(t.planKeys[plan], "key", "keys"), doc.Name)
+			return PlanInUse(doc.Name, plan, t.planKeys[plan])
 		}
 	}
 	return nil
+}
+
+// PlanInUse returns the problem for the removal of a plan that has keys.
+func PlanInUse(policyName, plan string, keys int) *api.Problem {
+	return api.NewProblem(api.Conflict, "plan %s can't be removed, because it has %s; move its keys to another "+
+		"plan first; 'rlstore policy override list %s --plan %[1]s' shows them",
+		plan, describe.Count(keys, "key", "keys"), policyName)
 }

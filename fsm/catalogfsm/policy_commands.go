@@ -32,7 +32,7 @@ func (cmd *PutPolicy) apply(v *View, now uint64) *Result {
 		if reflect.DeepEqual(&doc, &old.Doc) {
 			return &Result{Policy: &old.Doc, Unchanged: true}
 		}
-		if p := cmp.Or(old.overrides.checkPlans(&doc), old.checkKeepsCredits(&doc)); p != nil {
+		if p := cmp.Or(old.overrides.checkPlans(&doc), CheckKeepsCredits(old.Revisions(), &doc)); p != nil {
 			return &Result{Err: p}
 		}
 		if poolsOf(&doc) != poolsOf(&old.Doc) {
@@ -56,13 +56,14 @@ func (cmd *PutPolicy) apply(v *View, now uint64) *Result {
 	return &Result{Policy: &doc, Created: old == nil}
 }
 
-// checkKeepsCredits returns a problem if doc would separate p's keys from their credits: a pool moves all keys to one
-// slot. It also looks at earlier documents, because credits outlast the field.
-func (p *Policy) checkKeepsCredits(doc *api.Policy) *api.Problem {
-	conflicts := func(r *api.PolicyRevision) bool {
-		return policy.HasCredits(r.Document) && (len(r.Document.Pool) > 0) != (len(doc.Pool) > 0)
+// CheckKeepsCredits returns a problem if doc would separate a policy's keys from their credits: a pool moves all keys
+// to one slot. It looks at all documents in the policy's history, because credits outlast the field.
+func CheckKeepsCredits(revisions []api.PolicyRevision, doc *api.Policy) *api.Problem {
+	conflicts := func(r api.PolicyRevision) bool {
+		hadCredits := r.Document != nil && policy.HasCredits(r.Document)
+		return hadCredits && (len(r.Document.Pool) > 0) != (len(doc.Pool) > 0)
 	}
-	if !slices.ContainsFunc(p.history.documents, conflicts) {
+	if !slices.ContainsFunc(revisions, conflicts) {
 		return nil
 	}
 	return api.NewProblem(api.Conflict, "a pool can't be added to or removed from policy %s, because its keys would "+

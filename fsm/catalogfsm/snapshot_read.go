@@ -144,9 +144,13 @@ func (sr *snapshotReader) readHead(payload []byte) (err error) {
 func (sr *snapshotReader) readPartOf(p *loadedPolicy, typ uint8, payload []byte) error {
 	switch typ {
 	case recRevision:
-		r := new(api.PolicyRevision)
-		err := decodeStrict(payload, r)
-		p.history = p.history.with(r)
+		c := overrideChange{PolicyRevision: new(api.PolicyRevision)}
+		err := decodeStrict(payload, &c)
+		if c.Document != nil {
+			p.history = p.history.with(c.PolicyRevision)
+		} else {
+			p.history = p.history.withOverrideChange(c)
+		}
 		return err
 	case recOldNames:
 		return decodeStrict(payload, &p.oldNames)

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"slices"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/wire/formats"
@@ -23,7 +22,7 @@ import (
 //	2 api.Policy, for each policy, sorted by name; each is followed by
 //	12 from format 11 on, if it is older than that: the list of its [exceptions.oldNames]
 //	3 api.PolicyRevision, for its history: first the documents, then the changes
-//	  of overrides, oldest first
+//	  of overrides as overrideChange, oldest first
 //	4 in formats 1 to 3: storedOverride, for each override, sorted by sortKeyOf
 //	7, 8 and 10 take the place of 4 from format 4 on; see snapshot_overrides.go
 const (
@@ -143,8 +142,11 @@ func (c *Capture) WriteTo(out io.Writer) (int64, error) {
 		if p.oldNames != nil {
 			w.writeJSON(recOldNames, p.oldNames)
 		}
-		for _, r := range slices.Concat(p.history.documents, p.history.overrides) {
+		for _, r := range p.history.documents {
 			w.writeJSON(recRevision, r)
+		}
+		for _, c := range p.history.overrides {
+			w.writeJSON(recRevision, c)
 		}
 		for _, t := range [...]*overrideTable{p.overrides, p.bans} {
 			for _, o := range t.all.from("") {

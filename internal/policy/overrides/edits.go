@@ -8,7 +8,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// keptChanges is how many changes of overrides and bans a policy's history has at most.
+// keptChanges is how many of the latest changes of overrides and bans a policy's history has without gaps.
 const keptChanges = 20
 
 // EditsSince returns a function that says what has been edited since the first denial of a run, as far as that may

@@ -23,6 +23,47 @@ func NeedsFinalizing(format string, args ...any) error {
 		"upgrade all nodes and run 'rlstore cluster finalize-upgrade' first", args...)
 }
 
+// MakeList replaces the changes of a write, if it has any, by a list of all limits. limitsOf and hasSpent describe a
+// target in p or in its anonymous part.
+func MakeList(p *api.Policy, o *api.Override, stacks []*api.Override,
+	limitsOf func(*api.Policy, api.OverrideID) []api.Limit, hasSpent func(*api.Policy, string) bool) error {
+	if o.Limits == nil {
+		return nil
+	}
+	id := o.ID()
+	current := limitsOf(policydoc.PartsFor(p, id)[0], id)
+	if IsWholeList(p, o, stacks, current) {
+		return SetList(o, WholeList(p, o, current))
+	}
+	stacks = WithoutFileEntry(stacks, o)
+	if err := CheckMergeKeeps(p, o, stacks); err != nil {
+		return err
+	}
+	mergedIn := func(part *api.Policy) []api.Limit {
+		if o.FromFile { // it inherits nothing from the entry that it replaces
+			return MergedList(p, o, Shape(p, part, stacks))
+		}
+		return MergedList(p, o, limitsOf(part, id))
+	}
+	list, anonymous := mergedIn(p), policy.AnonymousPart(p)
+	hasTerms := func(stack *api.Override) bool { return slices.ContainsFunc(Of(stack), isNoAction) }
+	if anonymous == nil || slices.ContainsFunc(stacks, hasTerms) || slices.Equal(list, mergedIn(anonymous)) {
+		return SetList(o, list)
+	}
+	// The list replaces the limits of both parts, so a wrong guess would change all numbers.
+	usesOwn, usesAnonymous := hasSpent(p, id.Key+id.Network), hasSpent(anonymous, id.Key+id.Network)
+	switch {
+	case usesAnonymous && !usesOwn:
+		list = mergedIn(anonymous)
+	case usesAnonymous || !usesOwn && policydoc.MayBeAnonymous(p, id):
+		return NeedsFinalizing("%.140q may use the anonymous limits or the others, "+
+			"and the write doesn't list all limits", id)
+	}
+	return SetList(o, list)
+}
+
+func isNoAction(layer *api.Override) bool { return layer.Action == "" }
+
 // IsWholeList reports whether a write replaces all limits of its keys, as it did before format 11. It must list all
 // limits, or bring limits of its own and omit no quota.
 func IsWholeList(p *api.Policy, write *api.Override, stacks []*api.Override, current []api.Limit) bool {

@@ -114,7 +114,9 @@ func (c *checker) standsForDeny(list *yaml.Node) bool {
 	}
 	var trial checker // with no policy, so that the change inherits nothing
 	change := trial.readChange(list.Content[0], "", soleLimit, nil)
-	if len(trial.errs) > 0 || !change.States("rate") || change.Overage || change.Credits || change.Enforcement != "" {
+	hasZeroRate := len(trial.errs) == 0 && change.States("rate")
+	mayServe := change.Overage || change.Credits || change.Enforcement != ""
+	if !hasZeroRate || mayServe {
 		return false
 	}
 	p := c.policy.get()

@@ -205,6 +205,8 @@ const (
 	Terms Rule = 11
 	// NamedTags: the key {acme} counts as named, like [NamedKeys], if the pattern {acme}* has limits or a plan.
 	NamedTags Rule = 11
+	// BulkChanges: expiries and the batches of a long list don't push manual changes out of a policy's history.
+	BulkChanges Rule = 11
 )
 
 // In reports whether a format has the rule.

@@ -73,11 +73,12 @@ func (a *applier) apply(ctx context.Context, p *plan) error {
 func (a *applier) steps(p *plan) (steps []step) {
 	for i, d := range p.docs {
 		t := &target{name: d.Policy.Name, revision: p.before[i].Revision, leavesOverrides: !d.HasOverrides}
-		t.isForced = p.isForced[t.name]
 		if len(p.before[i].Plans) > 0 {
 			t.planned = t.revision
 		}
 		first := withVacatedPlans(d.Policy, &p.before[i], p.overrides[i])
+		vacatesPlans := len(first.Plans) > len(d.Policy.Plans)
+		t.isForced = p.isForced[t.name] || vacatesPlans // the hazards of those plans end with them
 		differs := len(changedFields(p.before[i], d.Policy)) > 0
 		put := step{target: t, send: func(ctx context.Context) error {
 			// Before its overrides change, an unchanged policy is sent too, to show that it is still unchanged.
@@ -99,7 +100,7 @@ func (a *applier) steps(p *plan) (steps []step) {
 			steps = append(steps, step{t, fmt.Sprintf("change %s of policy %s", count, t.name),
 				func(ctx context.Context) error { return a.editOverrides(ctx, t, edit) }})
 		}
-		if len(first.Plans) > len(d.Policy.Plans) {
+		if vacatesPlans {
 			steps = append(steps, step{t, "remove plans of policy " + t.name,
 				func(ctx context.Context) error { return a.putPolicy(ctx, t, d.Policy, true) }})
 		}
@@ -203,8 +204,8 @@ func (a *applier) run(ctx context.Context, s step) error {
 	}
 }
 
-// maxHarmlessRevisions is less than the number of changes to overrides that a history keeps. So if there are no more
-// than this, none is missing.
+// maxHarmlessRevisions is less than the number of changes to overrides that a history keeps without gaps. So if there
+// are no more than this, none is missing.
 const maxHarmlessRevisions = 16
 
 // skipHarmlessRevisions moves t to the policy's current revision, if no change since then matters to the plan. For

@@ -15,7 +15,6 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
-	"github.com/rlstore/rlstore/internal/policy/hazards"
 	"github.com/rlstore/rlstore/internal/policy/policydoc"
 )
 
@@ -76,7 +75,7 @@ func runApply(ctx context.Context, a *cli.App, o *applyOptions) error {
 	if err != nil {
 		return err
 	}
-	if err := hazards.Refusal(p.hazards, o.edit.Force); err != nil {
+	if err := p.refusal(o.edit.Force); err != nil {
 		return err
 	}
 	if err := confirmPlan(a, &o.confirmation, p); err != nil {

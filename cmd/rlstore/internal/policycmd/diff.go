@@ -14,7 +14,6 @@ import (
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
 	"github.com/rlstore/rlstore/internal/policy/describe"
-	"github.com/rlstore/rlstore/internal/policy/hazards"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 )
 
@@ -83,7 +82,7 @@ func runDiff(ctx context.Context, a *cli.App, o *diffOptions) error {
 	if err != nil {
 		return err
 	}
-	refusal := hazards.Refusal(p.hazards, o.force)
+	refusal := p.refusal(o.force)
 	if refusal != nil {
 		refusal = cli.InvalidUsage(cli.WithSubject("apply would refuse this", refusal))
 	}
@@ -177,7 +176,7 @@ func (r *diffResult) findStrays(ctx context.Context, c *client.Client, p *plan, 
 		if d.HasOverrides || p.before[i].Revision == 0 {
 			continue
 		}
-		err := eachStored(ctx, c, d.Policy.Name, "", func(stray *api.Override) {
+		err := eachListable(ctx, c, d.Policy.Name, func(stray *api.Override) {
 			if firstLayer(stray, isFromFile) == nil && firstLayer(stray, hasUnknownOwner) == nil {
 				return
 			}

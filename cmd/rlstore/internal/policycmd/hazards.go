@@ -11,6 +11,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policy/hazards"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/policy/policydoc"
@@ -22,7 +23,8 @@ import (
 // remotePolicy shows a policy in the cluster to package hazards. It reads the overrides only if a rule needs them.
 type remotePolicy struct {
 	hazards.Stored
-	err error // of reading them
+	err      error // of reading them
+	hasSpent func(part *api.Policy, key string) bool
 }
 
 // newRemotePolicy returns a view of doc. stored has the overrides and bans that may apply to the keys of an edit.
@@ -42,6 +44,10 @@ func newRemotePolicy(ctx context.Context, c *client.Client, doc *api.Policy, for
 			}
 		}
 	}
+	p.hasSpent = func(part *api.Policy, key string) bool {
+		x, err := c.Explain(ctx, part.Name, key, 1)
+		return err == nil && cli.HasSpent(&x)
+	}
 	p.Stored = hazards.Stored{
 		Policy:     doc,
 		Overrides:  withAction(""),
@@ -49,38 +55,37 @@ func newRemotePolicy(ctx context.Context, c *client.Client, doc *api.Policy, for
 		Format:     format,
 		Covering:   overrides.Lookup(stored),
 		IsUsed: func(key string) bool {
-			return slices.ContainsFunc([]string{doc.Name, api.Anonymous(doc.Name)}, func(part string) bool {
-				x, err := c.Explain(ctx, part, key, 1)
-				return err == nil && cli.HasSpent(&x)
-			})
+			return p.hasSpent(doc, key) || p.hasSpent(cmp.Or(policy.AnonymousPart(doc), doc), key)
 		},
 	}
 	return p
 }
 
-// findHazards returns what the node would refuse in the steps of a plan.
-func (p *plan) findHazards(ctx context.Context, c *client.Client) (list []hazards.Hazard, _ error) {
+// findRefusals records what the node would refuse or reject in the steps of a plan.
+func (p *plan) findRefusals(ctx context.Context, c *client.Client) error {
 	for i := range p.docs {
 		d, old := &p.docs[i], &p.before[i]
 		remote := newRemotePolicy(ctx, c, old, p.format, p.stored[i])
 		if old.Revision == 0 {
 			remote.Policy = nil
 		}
+		remote.Limits = p.limitsAfterEdit(ctx, c, i, remote)
+		p.rejection = cmp.Or(p.rejection, p.findRejection(ctx, c, i, remote))
 		remote.Overrides = p.withoutReplacedLimits(i, remote.Overrides)
 		put, removed := p.entries(i).split(p.overrides[i])
-		list = append(list, hazardsOfFile(remote.Stored, d, put, removed)...)
+		p.hazards = append(p.hazards, hazardsOfFile(remote.Stored, d, put, removed)...)
 		if remote.err != nil {
-			return nil, cli.WithSubject("policy "+old.Name, remote.err)
+			return cli.WithSubject("policy "+old.Name, remote.err)
 		}
 	}
 	for i, old := range p.doomed {
 		remote := newRemotePolicy(ctx, c, &p.doomed[i], p.format, nil)
-		list = append(list, hazards.OfDeletion(remote.Stored)...)
+		p.hazards = append(p.hazards, hazards.OfDeletion(remote.Stored)...)
 		if remote.err != nil {
-			return nil, cli.WithSubject("policy "+old.Name, remote.err)
+			return cli.WithSubject("policy "+old.Name, remote.err)
 		}
 	}
-	return list, nil
+	return nil
 }
 
 // withoutReplacedLimits hides the limits of the contracts that docs[i] replaces or removes, so that they don't block

@@ -2,6 +2,7 @@ package policycmd
 
 import (
 	"context"
+	"iter"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
@@ -22,7 +23,18 @@ func readStored(ctx context.Context, c *client.Client, policy, action string,
 
 // eachStored is like [readStored], but passes each override to visit.
 func eachStored(ctx context.Context, c *client.Client, policy, action string, visit func(*api.Override)) error {
-	for o, err := range c.EachOverride(ctx, policy, action) {
+	return visitAll(c.EachOverride(ctx, policy, action), visit)
+}
+
+// eachListable visits the stacks with a layer that [isFromFile] or [hasUnknownOwner] accepts. It skips the plans and
+// bans of others, of which there may be millions.
+func eachListable(ctx context.Context, c *client.Client, policy string, visit func(*api.Override)) error {
+	layers := []string{api.KindFile, api.KindContract, api.ActionAllow, api.ActionDeny}
+	return visitAll(c.EachOverrideWith(ctx, policy, layers...), visit)
+}
+
+func visitAll(stacks iter.Seq2[api.Override, error], visit func(*api.Override)) error {
+	for o, err := range stacks {
 		if err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package policycmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,8 +28,9 @@ type plan struct {
 	overrides [][]warnings.Change
 	stored    [][]api.Override // see [storedForFile]; nil if the file has no list of overrides
 
-	format  uint8 // of the cluster
-	hazards []hazards.Hazard
+	format    uint8 // of the cluster
+	hazards   []hazards.Hazard
+	rejection error // the first of [plan.findRejection]
 	// The policies whose edit a node would refuse only because of contracts that the same file replaces.
 	isForced map[string]bool
 
@@ -65,7 +67,7 @@ func newPlan(ctx context.Context, c *client.Client, docs []policydoc.Doc, prune 
 			old, err = c.Policy(ctx, d.Policy.Name)
 		}
 		if err == nil && d.HasOverrides {
-			stored, err = storedForFile(ctx, c, &d)
+			stored, err = storedForFile(ctx, c, &d, p.format)
 		}
 		if err != nil && !errors.Is(err, client.ErrUnknownPolicy) {
 			return nil, cli.WithSubject("policy "+d.Policy.Name, err)
@@ -83,26 +85,15 @@ func newPlan(ctx context.Context, c *client.Client, docs []policydoc.Doc, prune 
 			}
 		}
 	}
-	p.hazards, err = p.findHazards(ctx, c)
-	return p, err
+	return p, p.findRefusals(ctx, c)
+}
+
+// refusal returns why the node wouldn't carry out all steps of p, or nil.
+func (p *plan) refusal(force bool) error {
+	return cmp.Or(p.rejection, hazards.Refusal(p.hazards, force))
 }
 
 func (p *plan) entries(i int) fileEntries { return newFileEntries(&p.docs[i], p.format, p.stored[i]) }
-
-// storedForFile returns the stored overrides and bans, except for those that have no bearing on d's list.
-func storedForFile(ctx context.Context, c *client.Client, d *policydoc.Doc) ([]api.Override, error) {
-	var listed packedList
-	for _, o := range d.Overrides {
-		listed.rows = append(listed.rows, &packedRow{name: nameOf(o.ID())})
-	}
-	index, denies := listed.index(), overrides.NewIndex(d.Overrides, api.ActionDeny)
-	return readStored(ctx, c, d.Policy.Name, "", func(o *api.Override) bool {
-		if firstLayer(o, isFromFile) != nil || isDrift(overrides.Permanent(o)) {
-			return true
-		}
-		return index.get(o.ID()) != nil || isNeighbor(o, index, denies)
-	})
-}
 
 func byID(list []api.Override) map[api.OverrideID]*api.Override {
 	index := make(map[api.OverrideID]*api.Override, len(list))

@@ -82,7 +82,7 @@ func newGet(a *cli.App) *cobra.Command {
 			}
 			var list packedList
 			if withOverrides {
-				err = eachStored(ctx, c, p.Name, "", func(o *api.Override) {
+				err = eachListable(ctx, c, p.Name, func(o *api.Override) {
 					if layer := exportedLayer(o); layer != nil {
 						alone := *layer
 						alone.Then = nil
@@ -213,8 +213,10 @@ func showZeroRate(n *yaml.Node, isChange bool) {
 	for field := range slices.Chunk(n.Content, 2) {
 		has[field[0].Value] = true
 	}
+	isLimit := has["name"]
+	hasAllowance := has["rate"] || has["burst"] || has["max"]
 	inheritsRate := isChange && !(has["per"] && has["credits"])
-	if has["name"] && !has["rate"] && !has["burst"] && !has["max"] && !inheritsRate {
+	if isLimit && !hasAllowance && !inheritsRate {
 		n.Content = slices.Insert(n.Content, min(4, len(n.Content)), // after the name and the algorithm
 			&yaml.Node{Kind: yaml.ScalarNode, Value: "rate"}, &yaml.Node{Kind: yaml.ScalarNode, Value: "0"})
 	}

@@ -75,8 +75,7 @@ func warnAboutEdits(w io.Writer, before []api.Policy, after []policydoc.Doc) (re
 				"so this may undo newer edits; to get %s back, run 'rlstore policy revert %[1]s %[3]d'\n",
 				old.Name, d.Revision, old.Revision, what)
 		}
-		if policy.HasCredits(old) && (old.Pool == nil) != (d.Policy.Pool == nil) {
-			fmt.Fprintf(w, "warning: policy %s has credits, so its pool can't be added or removed\n", old.Name)
+		if policy.HasCredits(old) && (old.Pool == nil) != (d.Policy.Pool == nil) { // the edit is rejected
 			continue
 		}
 		printWarnings(w, warnings.OfEdit(old, &d.Policy))
