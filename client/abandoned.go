@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rlstore/rlstore/client/internal/retry"
 	"github.com/rlstore/rlstore/internal/pipeline/batcher"
+	"github.com/rlstore/rlstore/internal/util/retry"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/client/internal/option"
 	"github.com/rlstore/rlstore/internal/pipeline/batcher"
 	"github.com/rlstore/rlstore/internal/pipeline/multibudget"
+	"github.com/rlstore/rlstore/internal/pipeline/option"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 

@@ -7,10 +7,10 @@ import (
 	"net/http"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/client/internal/option"
 	"github.com/rlstore/rlstore/internal/pipeline/batcher"
 	"github.com/rlstore/rlstore/internal/pipeline/localdecide"
 	"github.com/rlstore/rlstore/internal/pipeline/membucket"
+	"github.com/rlstore/rlstore/internal/pipeline/option"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 

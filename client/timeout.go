@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/rlstore/rlstore/client/internal/inbound"
+	"github.com/rlstore/rlstore/internal/pipeline/inbound"
 )
 
 // A call always ends when its context does. The table shows what the client's own timeout does:

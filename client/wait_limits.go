@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/client/internal/inbound"
 	"github.com/rlstore/rlstore/client/internal/line"
+	"github.com/rlstore/rlstore/internal/pipeline/inbound"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 

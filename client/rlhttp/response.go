@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"strconv"
 
-	"github.com/rlstore/rlstore/client/internal/middleware"
+	"github.com/rlstore/rlstore/internal/middleware"
 	"github.com/rlstore/rlstore/internal/util/limitheader"
 )
 

@@ -22,7 +22,7 @@ import (
 	"net/http"
 
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/client/internal/middleware"
+	"github.com/rlstore/rlstore/internal/middleware"
 )
 
 // Taker is the part of [client.Client] that the middleware requires. If you wrap a client, also implement

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/rlstore/rlstore/client/internal/middleware"
+	"github.com/rlstore/rlstore/internal/middleware"
 )
 
 // running lets a middleware find the earlier charges of its request. The request's context can't carry them: with a

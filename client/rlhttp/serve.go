@@ -6,10 +6,9 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
-	"time"
 
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/client/internal/middleware"
+	"github.com/rlstore/rlstore/internal/middleware"
 	"github.com/rlstore/rlstore/internal/util/limitheader"
 )
 
@@ -121,7 +120,7 @@ func (c *config) serve(next http.Handler, w http.ResponseWriter, r *http.Request
 	}
 	ctx, refund := r.Context(), false
 	success := c.newSuccess(r)
-	defer func() { settle(ctx, charge, refund || success.isMarked()) }()
+	defer func() { charge.Settle(ctx, refund || success.isMarked()) }()
 	hasPanicked := true // unless the handler returns
 	if c.refundIf != nil {
 		recorder := &statusRecorder{ResponseWriter: w, ctx: ctx, ignoresTimeout: hasSendersDeadline(r)}
@@ -151,28 +150,5 @@ func withChargeInContext(next http.Handler, charge *middleware.Charge) http.Hand
 			}
 		}()
 		next.ServeHTTP(w, inner)
-	}
-}
-
-// releaseWait is how long a response waits at most for the release of its permit. That outlasts an election.
-const releaseWait = time.Second
-
-func settle(ctx context.Context, charge *middleware.Charge, refund bool) {
-	done := make(chan struct{})
-	giveBack := func() {
-		defer close(done)
-		if refund {
-			charge.Refund(ctx)
-		}
-		charge.Release(ctx)
-	}
-	if !charge.HasPermit() {
-		giveBack()
-		return
-	}
-	go giveBack()
-	select {
-	case <-done:
-	case <-time.After(releaseWait):
 	}
 }

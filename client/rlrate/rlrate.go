@@ -15,9 +15,9 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/client/internal/middleware"
-	"github.com/rlstore/rlstore/client/internal/option"
+	"github.com/rlstore/rlstore/internal/middleware"
 	"github.com/rlstore/rlstore/internal/pipeline/batcher"
+	"github.com/rlstore/rlstore/internal/pipeline/option"
 )
 
 // Limiter limits one key by one policy. Some things differ from golang.org/x/time/rate:

@@ -1,4 +1,4 @@
-// Package option implements client.TakeOption. The packages in client can define options with it, and applications
+// Package option implements client.TakeOption. The client and its middleware can define options with it, and applications
 // can't see what an option changes.
 package option
 

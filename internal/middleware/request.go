@@ -9,9 +9,9 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/client/internal/inbound"
-	"github.com/rlstore/rlstore/client/internal/option"
 	"github.com/rlstore/rlstore/internal/pipeline/batcher"
+	"github.com/rlstore/rlstore/internal/pipeline/inbound"
+	"github.com/rlstore/rlstore/internal/pipeline/option"
 	"github.com/rlstore/rlstore/internal/util/backoff"
 )
 

@@ -9,9 +9,9 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/client/internal/retry"
 	"github.com/rlstore/rlstore/internal/util/connerr"
 	"github.com/rlstore/rlstore/internal/util/limitheader"
+	"github.com/rlstore/rlstore/internal/util/retry"
 )
 
 // Charge is one middleware's decision about a request. The next middleware decides with it in its context, so that
@@ -125,5 +125,30 @@ func (c *Charge) Release(ctx context.Context) {
 	c.stopRenewing()
 	if err := retry.InBackground(context.WithoutCancel(ctx), c.permit.Release, isTemporary, nil); err != nil {
 		c.request.OnError(fmt.Errorf("a permit may stay in use until it expires: %w", err))
+	}
+}
+
+// releaseWait is how long a response waits at most for the release of its permit. That outlasts an election.
+const releaseWait = time.Second
+
+// Settle ends the charge of an HTTP request: it refunds the charge if asked to, and releases its permit.
+func (c *Charge) Settle(ctx context.Context, refund bool) {
+	if !c.HasPermit() {
+		if refund {
+			c.Refund(ctx)
+		}
+		return
+	}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		if refund {
+			c.Refund(ctx)
+		}
+		c.Release(ctx)
+	}()
+	select {
+	case <-done:
+	case <-time.After(releaseWait):
 	}
 }

@@ -1,5 +1,5 @@
-// Package middleware contains the code that rlhttp, rlgrpc, rlcost and rlrate share, so that they charge and refund
-// requests, handle outages and log errors consistently.
+// Package middleware contains the code that rlhttp, rlgrpc, rlcost, rlrate and the edge's reverse proxy share, so that
+// they charge and refund requests, handle outages and log errors consistently.
 package middleware
 
 import (
