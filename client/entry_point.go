@@ -68,6 +68,8 @@ func (d entryPoint) TakeOnNode(ctx context.Context, take api.TakeRequest) (api.D
 	return decision, err
 }
 
+func (entryPoint) AsProblem(err error) *api.Problem { return asProblem(err) }
+
 func (d entryPoint) RefreshRules(ctx context.Context) {
 	d.c.refreshPolicies(ctx, d.c.dir.Policies.Lenient())
 }
@@ -97,6 +99,7 @@ func (d entryPoint) AskForHTTPSettings(policy string, receive func(api.HTTPSetti
 			var settings api.HTTPSettings
 			req := newJSONRequest(http.MethodGet, "/v1/http-settings")
 			req.Query.Set("policy", policy)
+			req.Query.Set("include", "billed")
 			req.Result = &settings
 			if d.c.sendOnce(d.c.tasks.Context(), node, req) == nil {
 				receive(settings)

@@ -17,7 +17,6 @@ import (
 	"github.com/rlstore/rlstore/internal/util/clientip"
 	"github.com/rlstore/rlstore/internal/util/keyhash"
 	"github.com/rlstore/rlstore/internal/util/limitheader"
-	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // checkPath starts the URLs at which proxies ask about the requests of end users.
@@ -54,7 +53,8 @@ func (h *Handler) check(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	v, err := h.decideCheck(r, Check{Request: original, Policies: names, Header: w.Header()})
+	take := func(p CheckedPolicy) (Charge, error) { return h.takeForCheck(r, p, original) }
+	v, err := h.decideCheck(r, Check{Request: original, Policies: names, Header: w.Header(), Charge: take})
 	if err != nil {
 		return err
 	}
@@ -70,8 +70,24 @@ type Check struct {
 	Request  *http.Request
 	Policies []string
 	Header   http.Header // receives the rate-limit headers and Retry-After
-	// Prepare, unless it is nil, runs before each policy reads its key from Request, and returns the rule for that.
-	Prepare func(rule api.Check) api.Check
+	// Charge takes one token of a policy, from the key that [KeyOf] finds with its rule.
+	Charge func(CheckedPolicy) (Charge, error)
+}
+
+// A CheckedPolicy is one of the policies of a [Check].
+type CheckedPolicy struct {
+	Name     string
+	Rule     api.Check
+	IsBilled bool
+}
+
+// A Charge is one policy's decision about an end user's request.
+type Charge struct {
+	Allowed    bool
+	Limits     limitheader.Limits
+	Revision   uint64 // of the policy
+	RetryAfter string // the header, for a denial
+	Abort      func() // makes sure that nobody is billed, because the request won't pass
 }
 
 // A Verdict answers a [Check].
@@ -79,18 +95,12 @@ type Verdict struct {
 	Status  int          // 200 if the request may pass
 	Line    string       // for the end user
 	Problem *api.Problem // why there is no decision, for the operator; usually nil
-
-	request *request
-	takes   []*result
 }
 
 // Respond sends the verdict as a whole response.
 func (v Verdict) Respond(w http.ResponseWriter) {
 	respondBytes(w, v.Status, "text/plain; charset=utf-8", []byte(v.Line+"\n"))
 }
-
-// Refund undoes the billed takes of a request that was allowed, but could not be delivered.
-func (v Verdict) Refund() { v.request.handler.refundBilled(v.request, v.takes) }
 
 // Decide is /v1/check for a proxy in the same process, which needs no access token. It charges nothing to a memory
 // share, so the proxy must bound its concurrent calls.
@@ -108,7 +118,7 @@ func (h *Handler) Decide(c Check) Verdict {
 
 // decideCheck takes one token of each policy for an end user's request. Like several middlewares, the policies
 // decide in order, the first denial ends the request, and nobody is billed for a request that doesn't pass.
-func (h *Handler) decideCheck(r *request, c Check) (Verdict, error) {
+func (h *Handler) decideCheck(r *request, c Check) (v Verdict, _ error) {
 	// A take must get its answer even if the proxy hangs up for its end user, so that it can be refunded.
 	connection := r.ctx
 	r.ctx = context.WithoutCancel(connection)
@@ -117,36 +127,39 @@ func (h *Handler) decideCheck(r *request, c Check) (Verdict, error) {
 		r.ctx, cancel = context.WithDeadline(r.ctx, deadline)
 		defer cancel()
 	}
+	var aborts []func()
+	defer func() {
+		if v.Status != http.StatusOK {
+			for _, abort := range aborts {
+				abort()
+			}
+		}
+	}()
 	var report limitheader.Report
-	var passed []*result
 	for _, name := range c.Policies {
-		res, err := h.checkOne(r, name, c)
-		if err == ErrFailOpen {
+		charge, err := h.checkOne(r, name, c)
+		switch {
+		case err == ErrSkipPolicy:
 			continue
-		}
-		if err != nil {
-			h.refundBilled(r, passed)
-		}
-		if err == errNoKey { // with deny_status=403, a proxy tells this from a denial by the missing Retry-After
+		case err == errNoKey: // with deny_status=403, a proxy tells this from a denial by the missing Retry-After
 			return Verdict{Status: http.StatusForbidden, Line: "The request has no key for the rate limit."}, nil
-		} else if err != nil {
+		case err != nil:
 			return Verdict{}, err
 		}
-		report = h.report(r, report, res, nil)
-		if !res.Allowed(res.set) {
-			h.refundBilled(r, passed)
+		styleOf := func(int) limitheader.Style { return h.headerStyle(r, name, charge.Revision) }
+		report = report.With(name, charge.Limits, styleOf, time.Now())
+		if !charge.Allowed {
 			report.SetIn(c.Header, limitheader.Report{})
-			res.setRetryAfter(c.Header)
+			c.Header.Set("Retry-After", charge.RetryAfter)
 			return Verdict{Status: http.StatusTooManyRequests, Line: "Too many requests. Try again later."}, nil
 		}
-		passed = append(passed, res)
+		aborts = append(aborts, charge.Abort)
 	}
 	if connection.Err() == context.Canceled {
-		h.refundBilled(r, passed)
 		return Verdict{Status: limitheader.StatusCallerLeft, Line: "The request was canceled."}, nil
 	}
 	report.SetIn(c.Header, limitheader.Report{})
-	return Verdict{Status: http.StatusOK, Line: "Allowed.", request: r, takes: passed}, nil
+	return Verdict{Status: http.StatusOK, Line: "Allowed."}, nil
 }
 
 // CheckedPolicies returns the names in a list such as "site,web".
@@ -166,53 +179,22 @@ func CheckedPolicies(list string) ([]string, error) {
 var errNoKey = errors.New("the request has no key")
 
 // checkOne takes one token of a policy for an end user's request.
-func (h *Handler) checkOne(r *request, name string, c Check) (*result, error) {
+func (h *Handler) checkOne(r *request, name string, c Check) (Charge, error) {
 	settings, err := h.host.CheckSettings(r, name)
 	if err != nil {
-		return nil, err
+		return Charge{}, err
 	}
-	rule := *cmp.Or(settings.Check, &policy.DefaultCheck)
-	if c.Prepare != nil {
-		rule = c.Prepare(rule)
-	}
-	key, anonymous := keyOf(c.Request, &rule)
-	if key == "" {
-		return nil, errNoKey
-	}
-	take := wire.Op{Kind: wire.Take, Cost: 1, WantsReceipt: true}
-	return h.runOne(r, take, &keyBody{Policy: &name, Key: &key, Anonymous: anonymous}, false)
-}
-
-// refundTimeout bounds the refunds of a check, which may have used up its own time. It outlasts a change of leaders.
-const refundTimeout = 2 * time.Second
-
-// refundBilled undoes the takes that have a receipt. The others count attempts.
-func (h *Handler) refundBilled(r *request, takes []*result) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.ctx), refundTimeout)
-	defer cancel()
-	longer := *r
-	longer.ctx = ctx
-	for _, take := range takes {
-		receipt := take.budgets.Receipt()
-		if receipt == "" || take.set.SourceName() == api.SourceOpen {
-			continue
-		}
-		body := &refundBody{Receipt: &receipt}
-		name, anonymous := api.CutAnonymous(take.op.Policy)
-		body.keyBody = keyBody{Policy: &name, Key: &take.op.Key, Anonymous: anonymous}
-		if _, err := h.runOne(&longer, wire.Op{Kind: wire.Refund}, body, false); err != nil {
-			r.logger().Warn("could not refund a request that a later policy denied, so it may still be billed",
-				"policy", name, "error", err)
-		}
-	}
+	return c.Charge(CheckedPolicy{name, *cmp.Or(settings.Check, &policy.DefaultCheck), settings.Billed})
 }
 
 // getHTTPSettings is for edges. Unlike an explanation, it needs no leader.
 func (h *Handler) getHTTPSettings(w http.ResponseWriter, r *request) error {
+	wantsBilled := r.query.choice("include", "billed") != ""
 	settings, err := h.host.CheckSettings(r, r.query.Get("policy"))
-	if err != nil {
+	if err := cmp.Or(r.query.err, err); err != nil {
 		return err
 	}
+	settings.Billed = settings.Billed && wantsBilled
 	return respondOK(w, settings)
 }
 
@@ -229,8 +211,8 @@ func denyStatus(query string) int {
 	return http.StatusTooManyRequests
 }
 
-// keyOf returns the key from the first source that r has, or "".
-func keyOf(r *http.Request, rule *api.Check) (key string, anonymous bool) {
+// KeyOf returns the key from the first source that r has. Its error makes a check respond with 403.
+func KeyOf(r *http.Request, rule api.Check) (key string, anonymous bool, _ error) {
 	for _, source := range rule.Key {
 		switch source {
 		case api.KeyAddress:
@@ -241,17 +223,17 @@ func keyOf(r *http.Request, rule *api.Check) (key string, anonymous bool) {
 			_, name, _ := strings.Cut(source, ":")
 			if len(r.Header.Values(name)) > 1 {
 				// The application might use either value. The next source would let a key without tokens pass.
-				return "", false
+				return "", false, errNoKey
 			}
 			if key = headerOf(r, name); strings.HasPrefix(source, api.KeySecret) || api.CheckKey(key) != nil {
 				key = keyhash.Of(key)
 			}
 		}
 		if key != "" {
-			return key, source == api.KeyAddress || source == api.KeyNetwork
+			return key, source == api.KeyAddress || source == api.KeyNetwork, nil
 		}
 	}
-	return "", false
+	return "", false, errNoKey
 }
 
 // headerOf returns a header's value, or "".
@@ -281,7 +263,8 @@ func addressOf(r *http.Request, proxies int) netip.Addr {
 // response on to end users.
 func (h *Handler) checkFailed(p *api.Problem) Verdict {
 	status := p.Status
-	if status == http.StatusTooManyRequests { // on this route, that would be a denial
+	// On this route, 429 would be a denial. An unknown outcome is a refusal, since its take is refunded.
+	if status == http.StatusTooManyRequests || p.Code == api.OutcomeUnknown {
 		status = http.StatusServiceUnavailable
 	}
 	line := "The rate limit could not be checked (" + string(p.Code) + ")."

@@ -27,7 +27,7 @@ type Host interface {
 	// ReadOperations decodes a JSON body into v, or returns a binary one as a batch. An optional body may be empty.
 	ReadOperations(r *Request, v any, optional bool) (*wire.Batch, error)
 
-	// CheckSettings looks up a policy for a check. It returns [ErrFailOpen] if the check passes without a take.
+	// CheckSettings looks up a policy for a check. It returns [ErrSkipPolicy] if the check passes without a take.
 	CheckSettings(r *Request, name string) (api.HTTPSettings, error)
 	// PolicyHTTP looks up a policy. revision is the newest one that the caller has seen in a decision, or 0.
 	PolicyHTTP(ctx context.Context, name string, revision uint64) (api.HTTPSettings, error)
@@ -48,5 +48,5 @@ type Host interface {
 // Request is what a [Host] gets of a request.
 type Request = request
 
-// ErrFailOpen lets a check skip a policy.
-var ErrFailOpen = errors.New("the policy fails open")
+// ErrSkipPolicy lets a check go on to its next policy without a take.
+var ErrSkipPolicy = errors.New("the policy does not apply")

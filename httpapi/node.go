@@ -58,7 +58,10 @@ func (n nodeHost) PolicyHTTP(_ context.Context, name string, _ uint64) (api.HTTP
 	if p == nil {
 		return api.HTTPSettings{}, errNoPolicy
 	}
-	return api.HTTPSettings{PolicyRevision: p.Doc.Revision, Check: p.Doc.Check, Headers: p.Doc.Headers}, nil
+	return api.HTTPSettings{
+		PolicyRevision: p.Doc.Revision, Check: p.Doc.Check, Headers: p.Doc.Headers,
+		Billed: policy.IsBilled(p.Doc.Limits...),
+	}, nil
 }
 
 var errNoPolicy = api.NewProblem(api.UnknownPolicy, "there is no such policy")

@@ -37,6 +37,11 @@ type request struct {
 // Context returns the context with the request's spans and deadline. Putting it into Request would copy that.
 func (r *request) Context() context.Context { return r.ctx }
 
+// detached returns a request of the same caller for work that may outlive r. It holds none of r's resources.
+func (r *request) detached(ctx context.Context) *request {
+	return &request{Request: r.Request, Identity: r.Identity, ctx: ctx, handler: r.handler, id: r.id, start: time.Now()}
+}
+
 // reserve charges n more bytes to the caller's memory share, or fails if the share is used up.
 func (r *request) reserve(n int) error {
 	err := r.handler.entryPoint.Reserve(r.Caller(), n)

@@ -207,7 +207,7 @@ type denial struct {
 
 // respondDenied reports a denial with the status that the caller asked for, "403" or "429".
 func (res *result) respondDenied(w http.ResponseWriter, r *request, d api.Decision, status string) {
-	res.setRetryAfter(w.Header())
+	w.Header().Set("Retry-After", res.retryAfter())
 	if status == "403" {
 		respond(w, http.StatusForbidden, api.MediaJSON, d)
 		return

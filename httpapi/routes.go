@@ -69,7 +69,7 @@ var boundedRoutes = []Route{
 	opRoute("unblock", "POST /v1/unblock", wire.Unblock),
 	opRoute("pause", "POST /v1/pause", wire.Pause),
 	route("explain", "POST /v1/explain?include", takeOrRead, namespaced, (*Handler).explain).alsoAtEdge(),
-	route("http-settings", "GET /v1/http-settings?policy", takeOrRead, namespaced, (*Handler).getHTTPSettings),
+	route("http-settings", "GET /v1/http-settings?policy&include", takeOrRead, namespaced, (*Handler).getHTTPSettings),
 	opRoute("reserve", "POST /v1/reservations?deny_status", wire.Reserve),
 	opRoute("reservation-commit", "POST /v1/reservations/{id}/commit", wire.CommitHold),
 	opRoute("reservation-cancel", "POST /v1/reservations/{id}/cancel", wire.CancelReservation),

@@ -36,7 +36,7 @@ func TestClientsNoticeNoDifference(t *testing.T) {
 	sites := map[string]string{
 		"the application": app,
 		"the edge":        s.startEdge(t, app, "ample").addr,
-		"nginx":           startNginx(t, app, anySize...).addr,
+		"nginx":           startNginx(t, app, anySize[0], anySize[1]+"proxy_buffering off;").addr,
 		"nginx and edge":  startNginx(t, s.startEdge(t, app, "ample", trustNginx).addr, anySize...).addr,
 	}
 	upload := strings.Repeat("0123456789abcdef", 1<<19)
@@ -112,10 +112,13 @@ func serveEverything(w http.ResponseWriter, r *http.Request) {
 		z.Close()
 	case "/file":
 		http.ServeContent(w, r, "", time.Time{}, strings.NewReader("0123456789"))
-	case "/download":
-		w.Header().Set("Content-Length", "12")
-		fallthrough
-	case "/stream":
+	case "/download", "/stream":
+		if r.URL.Path == "/stream" {
+			w.Header().Set("Content-Type", "text/event-stream")
+		} else {
+			w.Header().Set("Content-Length", "12")
+			w.Header().Set("X-Accel-Buffering", "no")
+		}
 		io.WriteString(w, "first\n")
 		rc.Flush()
 		select {

@@ -5,6 +5,7 @@ package edgeproxy
 import (
 	"flag"
 	"fmt"
+	"net"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -24,7 +25,26 @@ func BenchmarkAllowedRequest(b *testing.B) {
 	s, app := startStore(b), startApp(b, sayOK)
 	e := s.startEdge(b, app, "ample", trustNginx)
 	n := startNginx(b, e.addr)
+	testutil.Contains(b, "RateLimit", get(n.addr, "/").header.Get("RateLimit"), "r=")
 	measure(b, n.addr, map[string]*process.Process{"nginx": n.Process, "edge": e.Process, "node": s.Proc})
+}
+
+// BenchmarkBesideCaddy compares the edge with Caddy's plain reverse proxy, each without a proxy in front.
+func BenchmarkBesideCaddy(b *testing.B) {
+	testutil.NeedProgram(b, "caddy")
+	s, app, dir := startStore(b), startApp(b, sayOK), b.TempDir()
+	b.Setenv("XDG_DATA_HOME", dir)
+	b.Setenv("XDG_CONFIG_HOME", dir)
+	addr := process.FreeAddr()
+	host, port, _ := net.SplitHostPort(addr)
+	const caddyfile = "{\nadmin off\n}\n:%s {\nbind %s\nreverse_proxy %s\n}\n"
+	writeFile(b, dir+"/Caddyfile", fmt.Sprintf(caddyfile, port, host, app))
+	caddy := run(b, addr, "caddy", "run", "--config", dir+"/Caddyfile")
+	b.Run("caddy", func(b *testing.B) { measure(b, addr, map[string]*process.Process{"proxy": caddy}) })
+	for _, c := range [][]string{{"allowed"}, {"logged", "--proxy-access-log", dir + "/log"}, {"exempt", "--proxy-exempt=/"}} {
+		e := s.startEdge(b, app, "ample", c[1:]...)
+		b.Run(c[0], func(b *testing.B) { measure(b, e.addr, map[string]*process.Process{"proxy": e.Process, "node": s.Proc}) })
+	}
 }
 
 func measure(b *testing.B, addr string, processes map[string]*process.Process) {
@@ -37,7 +57,7 @@ func measure(b *testing.B, addr string, processes map[string]*process.Process) {
 				defer via.CloseIdleConnections()
 				for n := sent.Add(1); n <= int64(requests); n = sent.Add(1) {
 					res := send(via, http.MethodGet, addr, "/", nil, fmt.Sprint("X-Api-Key: key", n%1000))
-					if res.body != "ok" || res.header.Get("RateLimit") == "" {
+					if res.body != "ok" {
 						b.Errorf("a request got %v", res)
 						return
 					}

@@ -3,7 +3,9 @@ package fairshare
 import (
 	"cmp"
 	"log/slog"
+	"math/rand/v2"
 	"net"
+	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -30,20 +32,53 @@ const (
 // LimitConns returns a function that wraps listeners so that they share one connection limit. If an address already
 // holds as many connections as remain free, its next one displaces an idle one (see [SetIdle]), or else is closed.
 func LimitConns(r prometheus.Registerer, logger *slog.Logger) func(net.Listener) net.Listener {
-	limit := &connLimit{logger: logger, start: time.Now(), open: map[*limitedConn]struct{}{}}
-	limit.share.Total = min(maxConns, maxOpenFiles()/2) // the log and the other nodes need file descriptors, too
-	limit.rejectionLog.Interval = time.Minute
-	limit.displacementLog.Interval = time.Minute
-	limit.refused = promauto.With(r).NewCounter(prometheus.CounterOpts{
+	total := min(maxConns, maxOpenFiles()/2) // the log and the other nodes need file descriptors, too
+	return newConnLimit(total, newRefusedCounter(r), logger).wrap
+}
+
+// MaxVisitorConns is the limit on a reverse proxy's connections. Each needs a second one to the application.
+func MaxVisitorConns() int { return min(maxConns, maxOpenFiles()/3) }
+
+// LimitProxyConns is [LimitConns] for a process with a reverse proxy, whose visitors get a separate limit. The addresses
+// of proxies in front have no share, because they carry all visitors.
+func LimitProxyConns(r prometheus.Registerer, logger *slog.Logger,
+	isProxy func(netip.Addr) bool) (callers, visitors func(net.Listener) net.Listener) {
+	refused := newRefusedCounter(r)
+	forVisitors := newConnLimit(MaxVisitorConns(), refused, logger)
+	forVisitors.isProxy = isProxy
+	return newConnLimit(min(maxConns, maxOpenFiles()/4), refused, logger).wrap, forVisitors.wrap
+}
+
+func newRefusedCounter(r prometheus.Registerer) prometheus.Counter {
+	return promauto.With(r).NewCounter(prometheus.CounterOpts{
 		Name: "rlstore_http_connections_refused_total",
 		Help: "Connections closed immediately because their address had too many. " +
 			"Any increase means that a caller exceeded its share.",
 	})
-	return func(l net.Listener) net.Listener { return &limitedListener{l, limit} }
+}
+
+func newConnLimit(total int, refused prometheus.Counter, logger *slog.Logger) *connLimit {
+	limit := &connLimit{logger: logger, refused: refused, start: time.Now(), open: map[*limitedConn]struct{}{}}
+	limit.share.Total = total
+	limit.rejectionLog.Interval = time.Minute
+	limit.displacementLog.Interval = time.Minute
+	return limit
+}
+
+func (l *connLimit) wrap(listener net.Listener) net.Listener { return &limitedListener{listener, l} }
+
+// callerOf returns whose share a connection counts against.
+func (l *connLimit) callerOf(c net.Conn) uint64 {
+	address := clientip.Parse(c.RemoteAddr().String())
+	if l.isProxy != nil && l.isProxy(address) {
+		return rand.Uint64() // a share for this connection alone
+	}
+	return api.Hash(clientip.Key(address))
 }
 
 type connLimit struct {
 	start                         time.Time
+	isProxy                       func(netip.Addr) bool // may be nil
 	refused                       prometheus.Counter
 	logger                        *slog.Logger
 	rejectionLog, displacementLog rate.Sometimes
@@ -132,8 +167,7 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		caller := api.Hash(clientip.Key(clientip.Parse(socket.RemoteAddr().String())))
-		c := &limitedConn{Conn: socket, limit: l.connLimit, caller: caller}
+		c := &limitedConn{Conn: socket, limit: l.connLimit, caller: l.callerOf(socket)}
 		victim, ok := l.admit(c)
 		if victim != nil {
 			victim.Close()

@@ -218,11 +218,6 @@ func (r *Recorder) Failed(caller api.Caller, b *wire.Batch, err error) {
 	}
 }
 
-// FailedOpen records that a request has passed in an outage without a take.
-func (r *Recorder) FailedOpen(policy string) {
-	r.decisions.WithLabelValues(policy, api.SourceOpen, resultNames[resultAllowed]).Inc()
-}
-
 // Rejected records that the node rejected a request because its caller has exceeded its share.
 func (r *Recorder) Rejected(caller api.Caller) {
 	r.top.addCaller(r.elapsed(), caller, counts{rejected: 1})

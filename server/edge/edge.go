@@ -51,12 +51,13 @@ const finishTimeout = 3 * time.Second
 // edge holds the state of one call to [Run].
 type edge struct {
 	Config
-	home       *client.Client
-	tasks      *background.Group
-	registry   *prometheus.Registry
-	overload   *overload.Monitor
-	limitConns func(net.Listener) net.Listener
-	tls        *tls.Config // nil without certificates
+	home     *client.Client
+	tasks    *background.Group
+	registry *prometheus.Registry
+	overload *overload.Monitor
+	tls      *tls.Config // nil without certificates
+
+	limitConns, limitVisitors func(net.Listener) net.Listener
 
 	notReady atomic.Pointer[string] // why home has never answered, or rejects the edge; otherwise nil
 	isOutage atomic.Bool            // and not a rejection or a wrong CA
@@ -72,7 +73,11 @@ func Run(ctx context.Context, cfg Config, home *client.Client) error {
 	e := &edge{Config: cfg, home: home, tasks: background.NewGroup(), registry: prometheus.NewRegistry()}
 	defer e.tasks.Close()
 	e.registry.MustRegister(logqueue.Collector(), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	e.limitConns = fairshare.LimitConns(e.registry, e.Logger)
+	if e.Proxy.Addr == "" {
+		e.limitConns = fairshare.LimitConns(e.registry, e.Logger)
+	} else {
+		e.limitConns, e.limitVisitors = fairshare.LimitProxyConns(e.registry, e.Logger, e.Proxy.TrustedPeers())
+	}
 	e.overload = overload.NewMonitor(e.registry, e.Logger)
 	e.tasks.Go(func() { e.overload.Run(e.tasks.Context()) })
 	if err := e.openCertificates(); err != nil {
@@ -205,8 +210,9 @@ func (e *edge) serve(ctx context.Context) error {
 		attrs = append(attrs, "proxy", visitors.Addr().String())
 		e.missingPolicy.Store(new("the reverse proxy has not looked up its policies yet"))
 		e.tasks.Go(func() { e.awaitProxyPolicies(d.policies) })
+		store := proxy.Store{Client: e.home, Decide: handler.Decide, Recorder: d.recorder}
 		// The overload monitor would shed connections by address, but all visitors may come through one proxy.
-		group.Go(func() error { return proxy.Serve(ctx, e.limitConns(visitors), e.Proxy, handler.Decide, e.Logger) })
+		group.Go(func() error { return proxy.Serve(ctx, e.limitVisitors(visitors), e.Proxy, store, e.registry, e.Logger) })
 	}
 	if e.RedisAddr != "" {
 		redisPort := &redis.Server{Guard: g, Store: adapter.DoFunc(d.decide), Logger: e.Logger, Rejections: redis.NewRejections()}

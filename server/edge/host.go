@@ -32,8 +32,8 @@ func (*entryPoint) ReadOperations(r *httpapi.Request, v any, optional bool) (*wi
 func (d *entryPoint) CheckSettings(r *httpapi.Request, name string) (api.HTTPSettings, error) {
 	settings, err := d.PolicyHTTP(r.Context(), name, 0)
 	if err == errOutage && d.home.AssumesOpen(name) {
-		d.recorder.FailedOpen(name)
-		return settings, httpapi.ErrFailOpen
+		d.recorder.Decided(name, api.SourceOpen, true, false)
+		return settings, httpapi.ErrSkipPolicy
 	}
 	return settings, err
 }

@@ -108,7 +108,9 @@ func (ps *policies) fetch(name string, p *knownPolicy) {
 		isUnanswered := errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrOutcomeUnknown)
 		switch {
 		case err == nil:
-			p.set(answer{HTTPSettings: api.HTTPSettings{PolicyRevision: e.PolicyRevision, Check: e.Check, Headers: e.Headers}})
+			p.set(answer{HTTPSettings: api.HTTPSettings{
+				PolicyRevision: e.PolicyRevision, Check: e.Check, Headers: e.Headers, Billed: policy.IsBilled(e.Terms...),
+			}})
 		case isProblem && !isUnanswered:
 			p.set(answer{err: adapter.BlameEdge(problem)})
 		case isUnanswered && isOutage(err):

@@ -76,7 +76,7 @@ func sendRaw(t *testing.T, addr string, lines ...string) response {
 
 func TestTheReverseProxy(t *testing.T) {
 	h := startHome(t)
-	h.mustPut(t, "ample", "{limits: [{rate: 1000, per: 8760h}], check: {key: [secret:X-Api-Key, address], proxies: 2}}")
+	h.mustPut(t, "ample", "{limits: [{rate: 9999, per: 8760h}], check: {key: [secret:X-Api-Key, address], proxies: 2}}")
 	for name, test := range map[string]func(*testing.T, home){
 		"decides like a check":               testTheProxyDecidesLikeACheck,
 		"passes requests unchanged":          testRequestsPassUnchanged,
@@ -91,6 +91,20 @@ func TestTheReverseProxy(t *testing.T) {
 		"passes on an early response":        testAnEarlyResponseArrives,
 		"uses Unix sockets":                  testUnixSockets,
 		"never reads a body as a request":    testAnUnreadBodyEndsTheConnection,
+
+		"needs no store for an exemption": testAnExemptRequestNeedsNoStoreOrAddress,
+		"holds permits":                   testAPermitLastsAsLongAsItsResponse,
+		"refunds by status":               testListedStatusesAreRefunded,
+		"bills no 502 of its own":         testOurOwn502IsNotBilled,
+		"bills no preflight":              testAPreflightSkipsBilledPolicies,
+		"bills no late answer":            testALateAnswerIsRefunded,
+		"counts and logs responses":       testResponsesAreCountedAndLogged,
+
+		"shares no connection's login":  testALoggedInConnectionIsNeverShared,
+		"loses no POST":                 testNoPostGoesToAConnectionThatMayClose,
+		"reuses connections for POSTs":  testPostsAloneEarnThePool,
+		"filters interim responses":     testInterimResponsesReachOnlyThoseWhoKnowThem,
+		"keeps what a signature covers": testUnusualHeadersPass,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -101,7 +115,7 @@ func TestTheReverseProxy(t *testing.T) {
 
 func testTheProxyDecidesLikeACheck(t *testing.T, h home) {
 	h.mustPut(t, "two", "{limits: [{rate: 2, per: 8760h}], check: {key: [secret:X-Api-Key]}, headers: [x-ratelimit]}")
-	p := startProxied(t, h.url, proxy.Config{Policies: "ample,two", Routes: []string{"/typo=missing"}}, showRequest)
+	p := startProxied(t, h.url, proxy.Config{Policies: []string{"ample,two"}, Routes: []string{"/typo=missing"}}, showRequest)
 	for i, key := range []string{"", "k", "k", "k"} {
 		got := p.send(t, "GET /?deny_status=403", "X-Api-Key: "+key, "X-Rlstore-Timeout: invalid")
 		want := p.api.send(t, "GET /v1/check/ample,two", "X-Api-Key: "+strings.ToUpper(key))
@@ -125,7 +139,7 @@ func testTheProxyDecidesLikeACheck(t *testing.T, h home) {
 }
 
 func testRequestsPassUnchanged(t *testing.T, h home) {
-	p := startProxied(t, h.url, proxy.Config{Policies: "ample", Routes: []string{"/a=ample"}}, showRequest)
+	p := startProxied(t, h.url, proxy.Config{Policies: []string{"ample"}, Routes: []string{"/a=ample"}}, showRequest)
 	for _, line := range []string{
 		"GET /a%2fb/%7E/../c;d=|{é}?x=%zz;y&&z", "PURGE //a//b%2Fc?", "DELETE /a?b#c", `GET /a\b`,
 	} {
@@ -141,7 +155,7 @@ func testOnlyWhatWasCheckedPasses(t *testing.T, h home) {
 		"none":      "X-Forwarded-For: 127.0.0.1\r\nX-Real-Ip: 127.0.0.1\r\n",
 		"127.0.0.1": "X-Forwarded-For: 192.0.2.1\r\nX-Forwarded-Proto: https\r\nX-Real-Ip: 192.0.2.1\r\n",
 	} {
-		p := startProxied(t, h.url, proxy.Config{Policies: "ample", Trust: []string{trust}}, showRequest)
+		p := startProxied(t, h.url, proxy.Config{Policies: []string{"ample"}, Trust: []string{trust}}, showRequest)
 		got := sendRaw(t, p.addr, "GET / HTTP/1.1", "Host: h", "X-Api-Key: k", "X_Api.Key: forged", "Upgrade: h2c",
 			"Connection: Upgrade, X-Api-Key, X-Real-IP", "X-Forwarded-For: 192.0.2.9, 192.0.2.1",
 			"X-Forwarded-Proto: https", "X_Forwarded_For: 192.0.2.9",
@@ -152,7 +166,7 @@ func testOnlyWhatWasCheckedPasses(t *testing.T, h home) {
 
 func testTheApplicationsHeadersStay(t *testing.T, h home) {
 	h.mustPut(t, "old", "{limits: [{name: ours, rate: 9, per: 8760h}], headers: [x-ratelimit]}")
-	p := startProxied(t, h.url, proxy.Config{Policies: "old"}, func(w http.ResponseWriter, _ *http.Request) {
+	p := startProxied(t, h.url, proxy.Config{Policies: []string{"old"}}, func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusEarlyHints)
 		w.Header().Set("RateLimit", `"theirs";r=1`)
 		w.Header().Set("X-RateLimit-Limit", "77")
@@ -168,15 +182,15 @@ func testTheApplicationsHeadersStay(t *testing.T, h home) {
 }
 
 func testAnUnknownAddressNamesTheFix(t *testing.T, h home) {
-	p := startProxied(t, h.url, proxy.Config{Policies: "ample"}, showRequest)
+	p := startProxied(t, h.url, ample, showRequest)
 	res := p.send(t, "GET /", "X-Forwarded-For: 192.0.2.1")
 	testutil.Contains(t, "an unlisted proxy", fmt.Sprint(res.status, res.body), "500", "--proxy-trust none")
-	p = startProxied(t, h.url, proxy.Config{Policies: "ample", Trust: []string{"127.0.0.0/8"}}, showRequest)
+	p = startProxied(t, h.url, proxy.Config{Policies: []string{"ample"}, Trust: []string{"127.0.0.0/8"}}, showRequest)
 	p.want(t, "GET /", 500, "proxy_set_header X-Forwarded-For $remote_addr;")
 }
 
 func testTheAPIIsUnreachable(t *testing.T, h home) {
-	p := startProxied(t, h.url, proxy.Config{Policies: "ample"}, showRequest)
+	p := startProxied(t, h.url, ample, showRequest)
 	for _, request := range []string{take("ample"), "GET /v1/check/ample", "GET /metrics", "GET /readyz"} {
 		p.want(t, request, 200, "app: ")
 	}
@@ -185,7 +199,7 @@ func testTheAPIIsUnreachable(t *testing.T, h home) {
 }
 
 func testOtherProtocolsAreRefused(t *testing.T, h home) {
-	p := startProxied(t, h.url, proxy.Config{Policies: "ample"}, func(http.ResponseWriter, *http.Request) {
+	p := startProxied(t, h.url, ample, func(http.ResponseWriter, *http.Request) {
 		t.Error("a request reached the application")
 	})
 	for _, line := range []string{"CONNECT " + strings.TrimPrefix(p.api.url, "http://"), "GET http:search"} {
@@ -216,7 +230,7 @@ func testPreflightsAreLimitedByAddress(t *testing.T, h home) {
 	}{{"", ours, 429}, {"*", ours, 429}, {ours, "https://foreign.example", 429}, {ours, ours, 204}} {
 		name := fmt.Sprint("cors", i)
 		h.mustPut(t, name, "{limits: [{rate: 1, per: 8760h}], check: {key: [secret:X-Api-Key]}}")
-		p := startProxied(t, h.url, proxy.Config{Policies: name, CORSOrigin: c.flag}, showRequest)
+		p := startProxied(t, h.url, proxy.Config{Policies: []string{name}, CORSOrigin: c.flag}, showRequest)
 		preflight := []string{"Origin: " + c.origin, "Access-Control-Request-Method: DELETE"}
 		first, second := p.send(t, "OPTIONS /", preflight...), p.send(t, "OPTIONS /", preflight...)
 		testutil.Contains(t, "the first preflight", first.body, "app: OPTIONS")
@@ -234,7 +248,7 @@ func testPreflightsAreLimitedByAddress(t *testing.T, h home) {
 
 func testAnUndeliveredRequestIsNotBilled(t *testing.T, h home) {
 	h.mustPut(t, "billed", "{limits: [{algorithm: fixed_window, rate: 1, per: month, keep: 1}]}")
-	down := startProxied(t, h.url, proxy.Config{Policies: "billed", To: "http://" + process.FreeAddr()}, nil)
+	down := startProxied(t, h.url, proxy.Config{Policies: []string{"billed"}, To: "http://" + process.FreeAddr()}, nil)
 	for range 2 {
 		down.want(t, "POST / body", 502, "The application did not respond.")
 	}
@@ -242,7 +256,7 @@ func testAnUndeliveredRequestIsNotBilled(t *testing.T, h home) {
 	link := new(process.Link)
 	addr, err := link.Forward(t.Context(), strings.TrimPrefix(h.url, "http://"))
 	testutil.Must(t, err)
-	p := startProxied(t, "http://"+addr, proxy.Config{Policies: "billed"}, showRequest, client.WithOnlyEndpoints())
+	p := startProxied(t, "http://"+addr, proxy.Config{Policies: []string{"billed"}}, showRequest, client.WithOnlyEndpoints())
 	link.Cut.Store(true)
 	conn := dial(t, p.addr, "GET / HTTP/1.1\r\nHost: h\r\n\r\n")
 	conn.(*net.TCPConn).CloseWrite()
@@ -259,7 +273,7 @@ func testACrashIsRepeatedOnlyOnce(t *testing.T, h home) {
 	var crashes atomic.Int64
 	var arrived, done sync.WaitGroup
 	arrived.Add(pooled)
-	p := startProxied(t, h.url, proxy.Config{Policies: "ample"}, func(_ http.ResponseWriter, r *http.Request) {
+	p := startProxied(t, h.url, ample, func(_ http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/crash" {
 			crashes.Add(1)
 			panic(http.ErrAbortHandler)
@@ -276,7 +290,7 @@ func testACrashIsRepeatedOnlyOnce(t *testing.T, h home) {
 }
 
 func testAnEarlyResponseArrives(t *testing.T, h home) {
-	p := startProxied(t, h.url, proxy.Config{Policies: "ample"}, func(w http.ResponseWriter, _ *http.Request) {
+	p := startProxied(t, h.url, ample, func(w http.ResponseWriter, _ *http.Request) {
 		conn, _, _ := http.NewResponseController(w).Hijack()
 		io.WriteString(conn, "HTTP/1.1 401 Unauthorized\r\nContent-Length: 0\r\n\r\n")
 		conn.Close() // with unread data, which resets the connection
@@ -301,7 +315,7 @@ func testUnixSockets(t *testing.T, h home) {
 	app := &http.Server{Handler: http.HandlerFunc(showRequest)}
 	go app.Serve(l)
 	context.AfterFunc(t.Context(), func() { app.Close() })
-	config := proxy.Config{Policies: "ample", Addr: "unix:" + dir + "/edge", To: "unix:" + dir + "/app"}
+	config := proxy.Config{Policies: []string{"ample"}, Addr: "unix:" + dir + "/edge", To: "unix:" + dir + "/app"}
 	p := startProxied(t, h.url, config, nil)
 	got := sendRaw(t, p.addr, "GET / HTTP/1.0", "X-Forwarded-For: 192.0.2.1")
 	testutil.Contains(t, "the request", got.body, "X-Real-Ip: 192.0.2.1")
@@ -310,7 +324,7 @@ func testUnixSockets(t *testing.T, h home) {
 
 func testAnUnreadBodyEndsTheConnection(t *testing.T, h home) {
 	h.mustPut(t, "keyed", "{limits: [{rate: 9, per: 1h}], check: {key: [secret:X-Api-Key]}}")
-	p := startProxied(t, h.url, proxy.Config{Policies: "keyed"}, func(w http.ResponseWriter, _ *http.Request) {
+	p := startProxied(t, h.url, proxy.Config{Policies: []string{"keyed"}}, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Connection", "close")
 		w.WriteHeader(http.StatusRequestEntityTooLarge)
 	})

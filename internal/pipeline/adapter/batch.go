@@ -22,6 +22,8 @@ type Remote interface {
 	// RefreshRules asks for the policies that could allow takes in an outage. Otherwise, the client notices an edit only
 	// with a policy's next take.
 	RefreshRules(ctx context.Context)
+	// AsProblem returns the problem with which a node would report one of the client's errors.
+	AsProblem(err error) *api.Problem
 	// ForgetOutage lets the next calls try the cluster, instead of failing at once.
 	ForgetOutage()
 	// AssumeOpen lets the takes of a policy pass in an outage, until the client learns the policy, or that there is none.

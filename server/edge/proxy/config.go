@@ -4,27 +4,37 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/rlstore/rlstore/internal/util/clientip"
 )
 
-// Config has the --proxy-* flags of the same names. The zero value means that there is no proxy.
+// Config has the --proxy-* flags of the same names. Without any, there is no proxy.
 type Config struct {
 	Addr       string
 	To         string
-	Policies   string
+	Policies   []string
 	Routes     []string
+	Exempt     []string
+	Refund     []string
 	Trust      []string
 	CORSOrigin string
+	AccessLog  string
+	Drain      time.Duration
 }
+
+// DefaultDrain is the default of [Config.Drain].
+const DefaultDrain = 10 * time.Second
 
 // settings is a parsed [Config].
 type settings struct {
 	network, address string // of the application
 	routes           routes
+	refunds          refunds
 	trust            trust
 	origin           corsOrigin
 }
@@ -32,8 +42,12 @@ type settings struct {
 // Validate returns an error if a flag is invalid, or if the proxy would forward to itself or one of the edge's other
 // addresses.
 func (c Config) Validate(others ...string) error {
-	if c.Addr+c.To+c.Policies+c.CORSOrigin == "" && len(c.Routes)+len(c.Trust) == 0 {
+	lists := slices.Concat(c.Policies, c.Routes, c.Exempt, c.Refund, c.Trust)
+	if c.Addr+c.To+c.CORSOrigin+c.AccessLog == "" && len(lists) == 0 {
 		return nil
+	}
+	if c.Drain < 0 {
+		return fmt.Errorf("--proxy-drain: %v is negative; use a duration like 30s", c.Drain)
 	}
 	s, err := c.parse()
 	if err != nil {
@@ -48,17 +62,19 @@ func (c Config) Validate(others ...string) error {
 
 // PolicyNames returns the policies that a valid configuration checks on any route.
 func (c Config) PolicyNames() []string {
-	rs, _ := parseRoutes(c.Policies, c.Routes)
-	names := rs.always
-	for _, r := range rs.further {
-		names = append(names, r.policies...)
-	}
-	return names
+	s, _ := c.parse()
+	return s.routes.policyNames()
+}
+
+// TrustedPeers returns a function that reports whether a peer is a proxy in front, for a valid configuration.
+func (c Config) TrustedPeers() func(peer netip.Addr) bool {
+	s, _ := c.parse()
+	return s.trust.covers
 }
 
 func (c Config) parse() (s settings, err error) {
-	if c.Addr == "" || c.To == "" || c.Policies == "" {
-		return s, errors.New("the reverse proxy needs --proxy-addr, --proxy-to and --proxy-policies; set all three")
+	if c.Addr == "" || c.To == "" {
+		return s, errors.New("the reverse proxy needs --proxy-addr and --proxy-to; set both")
 	}
 	_, onUnixSocket := socketPath(c.Addr)
 	if _, _, err := net.SplitHostPort(c.Addr); !onUnixSocket && (err != nil || c.Addr == "unix:") {
@@ -70,7 +86,10 @@ func (c Config) parse() (s settings, err error) {
 	if s.network, s.address, err = parseTarget(c.To); err != nil {
 		return s, err
 	}
-	if s.routes, err = parseRoutes(c.Policies, c.Routes); err != nil {
+	if s.routes, err = parseRoutes(c.Policies, c.Routes, c.Exempt); err != nil {
+		return s, err
+	}
+	if s.refunds, err = parseRefunds(c.Refund, s.routes.policyNames()); err != nil {
 		return s, err
 	}
 	if s.trust, err = parseTrust(c.Trust); err != nil {

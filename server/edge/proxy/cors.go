@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 )
 
@@ -22,6 +23,16 @@ func parseOrigin(text string) (corsOrigin, error) {
 
 func isPreflight(r *http.Request) bool {
 	return r.Method == http.MethodOptions && r.Header.Get("Access-Control-Request-Method") != ""
+}
+
+// isBarePreflight reports whether r is a preflight as browsers send it, without anything that could identify a caller
+// or make the application do more than answer it.
+func isBarePreflight(r *http.Request, keyHeaders []string) bool {
+	if !isPreflight(r) || r.ContentLength != 0 {
+		return false
+	}
+	credentials := valuesOf(r.Header, slices.Concat(keyHeaders, []string{"Cookie", "Authorization"}))
+	return len(credentials) == 0 && len(methodOverrides(r)) == 0
 }
 
 // expose lets the origin's pages read a response.

@@ -6,10 +6,15 @@ import (
 	"log"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/http/httputil"
+	"net/textproto"
+	"slices"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/rlstore/rlstore/internal/util/limitheader"
 )
 
 // flushEvery applies to responses of a known length, which then usually need one write. Others never wait.
@@ -20,11 +25,11 @@ type exchangeKey struct{}
 
 func exchangeOf(r *http.Request) *exchange { return r.Context().Value(exchangeKey{}).(*exchange) }
 
-func newForwarder(transport *http.Transport, errorLog *log.Logger) *httputil.ReverseProxy {
+func newForwarder(transport http.RoundTripper, errorLog *log.Logger) *httputil.ReverseProxy {
 	return &httputil.ReverseProxy{
 		Transport: transport, FlushInterval: flushEvery, BufferPool: new(bufferPool), ErrorLog: errorLog,
 		Rewrite:        rewrite,
-		ModifyResponse: func(res *http.Response) error { exchangeOf(res.Request).addHeaders(res); return nil },
+		ModifyResponse: func(res *http.Response) error { return exchangeOf(res.Request).accept(res) },
 		ErrorHandler:   func(_ http.ResponseWriter, r *http.Request, err error) { exchangeOf(r).fail(err) },
 	}
 }
@@ -34,6 +39,7 @@ func (x *exchange) forward() {
 	if x.upload != nil {
 		r.Body = x.upload
 	}
+	x.forwardedAt = time.Now()
 	x.forwarder.ServeHTTP(x.w, r)
 }
 
@@ -47,11 +53,38 @@ func rewrite(pr *httputil.ProxyRequest) {
 	if strings.HasPrefix(path, "/") && !strings.HasPrefix(path, "//") { // Opaque would turn the latter into a host
 		out.URL.Opaque = path
 	}
-	for _, name := range []string{"X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto"} {
+	for _, name := range []string{"X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "Proxy-Authorization"} {
 		if values := in.Header[name]; values != nil {
 			out.Header[name] = values
 		}
 	}
+	sendsLength := slices.Contains([]string{http.MethodPost, http.MethodPut, http.MethodPatch}, in.Method)
+	if in.Header.Get("Content-Length") == "0" && !sendsLength { // a signature may cover it
+		out.Header["content-length"] = []string{"0"} // the transport would omit the canonical spelling
+	}
+}
+
+// filterInterimResponses drops responses such as 103 Early Hints unless the peer is a visitor that speaks HTTP/1.1.
+// nginx before 1.29 takes them for the final response. net/http sends its own 100 Continue.
+func (x *exchange) filterInterimResponses(out *http.Request) {
+	trace := httptrace.ContextClientTrace(out.Context()) // from [httputil.ReverseProxy]
+	forward := trace.Got1xxResponse
+	trace.Got1xxResponse = func(status int, h textproto.MIMEHeader) error {
+		if status == http.StatusContinue || x.visitor.viaProxy || !x.r.ProtoAtLeast(1, 1) {
+			return nil
+		}
+		return forward(status, h)
+	}
+}
+
+// accept prepares the application's response for the visitor.
+func (x *exchange) accept(res *http.Response) error {
+	if continuesNTLM(res) {
+		return errNTLM
+	}
+	x.record(res.StatusCode, fromApplication)
+	x.addHeaders(res)
+	return nil
 }
 
 // addHeaders can't run before the response arrives, because forwarding a 1xx response clears the headers.
@@ -64,6 +97,16 @@ func (x *exchange) addHeaders(res *http.Response) {
 			h[name] = values
 		}
 	}
+	for name, values := range res.Header {
+		if strings.HasPrefix(name, "X-Amz-Meta-") { // S3 clients keep the case of these names, and S3 sends lowercase
+			h[strings.ToLower(name)] = values
+			delete(res.Header, name)
+		}
+	}
+	isEventStream := strings.HasPrefix(res.Header.Get("Content-Type"), "text/event-stream")
+	if isEventStream && x.visitor.viaProxy && res.Header["X-Accel-Buffering"] == nil {
+		h.Set("X-Accel-Buffering", "no") // lets nginx buffer everything else
+	}
 	if res.StatusCode != http.StatusSwitchingProtocols {
 		x.closeIfNeeded()
 	}
@@ -71,20 +114,34 @@ func (x *exchange) addHeaders(res *http.Response) {
 
 // fail handles a request that got no response from the application.
 func (x *exchange) fail(err error) {
-	if failure, ok := errors.AsType[*net.OpError](err); ok && failure.Op == "dial" {
-		x.verdict.Refund()
+	failure, ok := errors.AsType[*net.OpError](err)
+	wasUndelivered := ok && failure.Op == "dial"
+	if wasUndelivered || !x.isVisitorsFault() { // otherwise, a visitor could get work done without paying
+		x.abortCharges()
 	}
-	if x.r.Context().Err() != nil { // the visitor has hung up
+	switch {
+	case x.r.Context().Err() != nil: // the visitor has hung up
+		x.record(limitheader.StatusCallerLeft, fromEdge)
 		panic(http.ErrAbortHandler)
+	case x.upload.isBroken():
+		x.refuse(http.StatusBadRequest, "The request's body is malformed or incomplete.")
+		return
+	case err == errNTLM:
+		x.applicationLog.Do(func() { x.log.Error("refused a login", "error", err) })
+		x.refuse(http.StatusNotImplemented, "The login failed: "+err.Error()+".")
+		return
 	}
 	x.applicationLog.Do(func() { x.log.Error("the application did not respond; check --proxy-to", "error", err) })
 	// Fail as the application did, so that the proxy in front shows its own error page. With keepalive, nginx would
 	// then repeat the request on each pooled connection, and pay each time.
 	if x.visitor.viaProxy && x.r.Close {
+		x.record(http.StatusBadGateway, fromEdge)
 		panic(http.ErrAbortHandler)
 	}
 	x.refuse(http.StatusBadGateway, "The application did not respond.")
 }
+
+func (x *exchange) isVisitorsFault() bool { return x.r.Context().Err() != nil || x.upload.isBroken() }
 
 // bufferPool saves an allocation for each response.
 type bufferPool struct{ pool sync.Pool }

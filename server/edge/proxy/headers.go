@@ -24,10 +24,16 @@ func cleanHeaders(r *http.Request, v visitor) {
 			return len(name) > len(prefix) && looksAlike(name[:len(prefix)], prefix)
 		})
 	}
-	address := v.address.String()
+	hasManyMounts := len(valuesOf(h, mountHeaders)) > len(mountHeaders) // each would cost a pass over the path
+	if !v.viaProxy || hasManyMounts {
+		maps.DeleteFunc(h, func(name string, _ []string) bool { return isAnyOf(name, mountHeaders) })
+	}
 	for _, name := range []string{"X-Forwarded-For", "X-Real-Ip"} {
 		dropAliases(h, name)
-		h[name] = []string{address}
+		delete(h, name)
+		if v.address.IsValid() {
+			h[name] = []string{v.address.String()}
+		}
 	}
 }
 

@@ -9,7 +9,6 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httputil"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -17,101 +16,125 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/httpapi"
+	"github.com/rlstore/rlstore/internal/middleware"
+	"github.com/rlstore/rlstore/internal/util/clientip"
+	"github.com/rlstore/rlstore/limiter/fairshare"
+	"github.com/rlstore/rlstore/observe/activity"
 )
 
 const (
 	// refusalTimeout bounds the wait for a visitor who doesn't read a response of our own.
 	refusalTimeout = 10 * time.Second
-	// discardTime is how long a visitor may keep uploading after its response. Closing the connection immediately
-	// would reset it, which can destroy the response.
-	discardTime = time.Second
 	// logEvery limits the messages about each kind of fault, since it may affect every request.
 	logEvery = 10 * time.Second
 )
 
-// DecideFunc is [httpapi.Handler.Decide].
-type DecideFunc func(httpapi.Check) httpapi.Verdict
+// Store is what the proxy needs from its edge.
+type Store struct {
+	Client   *client.Client
+	Decide   func(httpapi.Check) httpapi.Verdict // see [httpapi.Handler.Decide]
+	Recorder *activity.Recorder
+}
 
 type proxy struct {
 	settings
-	decide    DecideFunc
+	store     Store
 	forwarder *httputil.ReverseProxy
-	stopping  context.Context // ends when the edge begins to stop
+	shares    *fairshare.Budget // of open requests, by visitor
+	open      atomic.Int64      // requests, including WebSockets
+	stopping  context.Context   // ends when the edge begins to stop
+	outage    middleware.Outage
+
+	metrics   metrics
+	accessLog io.Writer // may be nil
 	log       *slog.Logger
 
-	addressLog, checkLog, applicationLog rate.Sometimes
+	addressLog, storeLog, applicationLog rate.Sometimes
 }
 
 // An exchange is one request and its response.
 type exchange struct {
 	*proxy
-	w http.ResponseWriter
-	r *http.Request
+	w     http.ResponseWriter
+	r     *http.Request
+	start time.Time
 
-	upload  *upload // nil without a body
-	visitor visitor
-	verdict httpapi.Verdict
-	limits  http.Header // from the check
-	wasSent bool        // whether the transport has tried to deliver the request
+	upload   *upload // nil without a body
+	visitor  visitor
+	policies []string
+	charges  []charge
+	limits   http.Header // from the check
+
+	forwardedAt time.Time
+	wasSent     bool // whether the transport has tried to deliver the request
+
+	status int    // 0 until there is a response
+	source string // of the response
 }
 
 func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	x := &exchange{proxy: p, w: w, r: r, start: time.Now(), limits: http.Header{}}
+	p.open.Add(1)
+	defer x.finish() // also after http.ErrAbortHandler
+
+	var addressErr error
+	x.visitor, addressErr = p.trust.visitorOf(r)
 	if r.ProtoMajor != 1 || r.Method == http.MethodConnect || r.URL.Opaque != "" {
-		refuseProtocol(w, r)
+		x.refuseProtocol()
 		return
 	}
-	x := &exchange{proxy: p, w: w, r: r, limits: http.Header{}}
 	if r.ContentLength != 0 {
 		x.upload = &upload{ReadCloser: r.Body}
 		_ = http.NewResponseController(w).EnableFullDuplex() // the response may begin before the upload ends
 	}
-	if x.check() {
-		x.forward()
+	cleanHeaders(r, x.visitor)
+	x.policies = p.routes.policiesFor(r)
+	if addressErr != nil && len(x.policies) > 0 {
+		x.addressLog.Do(func() { x.log.Error("cannot identify a visitor", "peer", r.RemoteAddr, "error", addressErr) })
+		x.refuse(http.StatusInternalServerError, "The visitor's address is unknown: "+addressErr.Error())
+	} else {
+		x.serve()
 	}
 	x.discardUpload()
 }
 
+// serve keeps a visitor within its share of open requests, which a limit on connections can't do behind a proxy.
+func (x *exchange) serve() {
+	share := api.Hash(clientip.Key(x.visitor.address))
+	if !x.shares.Acquire(share, 1) {
+		x.w.Header().Set("Retry-After", "1")
+		x.refuse(http.StatusTooManyRequests, "Too many open requests. Close some, or try again later.")
+		return
+	}
+	defer x.shares.Release(share, 1)
+	if len(x.policies) == 0 || x.check() {
+		x.forward()
+	}
+}
+
 // check reports whether the request may pass, and otherwise responds to it.
 func (x *exchange) check() bool {
-	var err error
-	if x.visitor, err = x.trust.visitorOf(x.r); err != nil {
-		x.addressLog.Do(func() { x.log.Error("cannot identify a visitor", "peer", x.r.RemoteAddr, "error", err) })
-		x.refuse(http.StatusInternalServerError, "The visitor's address is unknown: "+err.Error())
-		return false
-	}
-	cleanHeaders(x.r, x.visitor)
-	x.verdict = x.decide(httpapi.Check{
-		Request: x.r, Policies: x.routes.policiesFor(x.r.URL.Path), Header: x.limits, Prepare: x.prepare,
-	})
-	status := x.verdict.Status
-	if status == http.StatusOK {
+	v := x.store.Decide(httpapi.Check{Request: x.r, Policies: x.policies, Header: x.limits, Charge: x.charge})
+	if v.Status == http.StatusOK {
 		return true
 	}
-	if problem := x.verdict.Problem; problem != nil {
-		x.checkLog.Do(func() { x.log.Error("cannot check a request", "error", problem) })
-		if status < http.StatusInternalServerError { // a 401 or 404 is about our token or policy, not the page
-			status = http.StatusServiceUnavailable
+	if v.Problem != nil {
+		x.reportError(v.Problem)
+		if v.Status < http.StatusInternalServerError { // a 401 or 404 is about our token or policy, not the page
+			v.Status = http.StatusServiceUnavailable
 		}
 	}
 	maps.Copy(x.w.Header(), x.limits)
-	x.refuse(status, x.verdict.Line)
+	x.refuse(v.Status, v.Line)
 	return false
 }
 
-// prepare implements [httpapi.Check.Prepare].
-func (x *exchange) prepare(rule api.Check) api.Check {
-	for _, source := range rule.Key {
-		if _, name, isHeader := strings.Cut(source, ":"); isHeader {
-			dropAliases(x.r.Header, name)
-		}
-	}
-	rule.Proxies = 1 // X-Forwarded-For has only the visitor's address by now
-	// Browsers send no key with a preflight. It can't be free, because many applications ignore the method.
-	if isPreflight(x.r) {
-		rule.Key = append(slices.Clip(rule.Key), api.KeyAddress)
-	}
-	return rule
+func (x *exchange) finish() {
+	defer x.open.Add(-1)
+	x.settleCharges()
+	x.writeAccessLog()
 }
 
 // refuse responds in place of the application.
@@ -120,16 +143,20 @@ func (x *exchange) refuse(status int, line string) {
 	x.closeIfNeeded()
 	x.origin.expose(x.w.Header())
 	if status == http.StatusTooManyRequests && x.origin.approvePreflight(x.w.Header(), x.r) {
+		x.record(http.StatusNoContent, fromEdge)
 		x.w.WriteHeader(http.StatusNoContent)
 		return
 	}
+	x.record(status, fromEdge)
 	httpapi.Verdict{Status: status, Line: line}.Respond(x.w)
 }
 
-func refuseProtocol(w http.ResponseWriter, r *http.Request) {
+func (x *exchange) refuseProtocol() {
 	const line = "rlstore forwards only HTTP/1 requests for a path, not HTTP/2, gRPC or CONNECT. " +
 		"Use HTTP/1.1, or limit gRPC with rlstore's interceptors or Envoy."
-	if strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") { // its clients show only these headers
+	x.record(http.StatusNotImplemented, fromEdge)
+	w := x.w
+	if strings.HasPrefix(x.r.Header.Get("Content-Type"), "application/grpc") { // its clients show only these headers
 		w.Header().Set("Content-Type", "application/grpc")
 		w.Header().Set("Grpc-Status", "12") // UNIMPLEMENTED
 		w.Header().Set("Grpc-Message", line)
@@ -146,28 +173,3 @@ func (x *exchange) closeIfNeeded() {
 		x.w.Header().Set("Connection", "close")
 	}
 }
-
-func (x *exchange) discardUpload() {
-	if x.upload.isUnfinished() {
-		rc := http.NewResponseController(x.w)
-		_ = rc.Flush()
-		_ = rc.SetReadDeadline(time.Now().Add(discardTime))
-		_, _ = io.Copy(io.Discard, x.upload)
-	}
-}
-
-// upload is a request body that remembers whether it was read to its end.
-type upload struct {
-	io.ReadCloser
-	isDone atomic.Bool
-}
-
-func (u *upload) Read(b []byte) (int, error) {
-	n, err := u.ReadCloser.Read(b)
-	if err == io.EOF {
-		u.isDone.Store(true)
-	}
-	return n, err
-}
-
-func (u *upload) isUnfinished() bool { return u != nil && !u.isDone.Load() }

@@ -1,8 +1,9 @@
 package proxy
 
 import (
+	"errors"
 	"fmt"
-	"net/url"
+	"net/http"
 	"regexp"
 	"slices"
 	"strings"
@@ -11,34 +12,104 @@ import (
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
-// routes chooses the policies for a path. A route only adds policies, so it is safe to match too many paths.
+// routes chooses the policies for a request. A route only adds policies, so it matches generously. An exemption removes
+// policies, so it matches strictly.
 type routes struct {
 	always  []string
 	further []route
+	exempt  []exemption
 }
 
 type route struct {
-	prefix   string // normalized
+	method   string         // "" for all
+	prefix   *regexp.Regexp // for normalized paths
+	literals []string       // the prefix's segments, without its placeholders
 	policies []string
+
+	hasPlaceholder bool
 }
 
-func parseRoutes(always string, further []string) (rs routes, err error) {
-	if rs.always, err = parsePolicies(always); err != nil {
-		return rs, fmt.Errorf("--proxy-policies: %w", err)
+func parseRoutes(always, further, exempt []string) (rs routes, err error) {
+	if len(always) > 0 {
+		if rs.always, err = parsePolicies(strings.Join(always, ",")); err != nil {
+			return rs, fmt.Errorf("--proxy-policies: %w", err)
+		}
 	}
-	for text := range strings.FieldsSeq(strings.Join(further, " ")) { // an environment variable may list several
-		prefix, list, hasList := strings.Cut(text, "=")
-		if !hasList || !strings.HasPrefix(prefix, "/") || strings.ContainsAny(prefix, "*?{") {
-			return rs, fmt.Errorf("--proxy-route: %q is not PREFIX=POLICIES; "+
-				"use a path without wildcards, as in /search=search", text)
-		}
-		names, err := parsePolicies(list)
-		if err != nil {
-			return rs, fmt.Errorf("--proxy-route %s: %w", prefix, err)
-		}
-		rs.further = append(rs.further, route{normalize(prefix), names})
+	if rs.further, err = parseRules("--proxy-route", further, parseRoute); err != nil {
+		return rs, err
+	}
+	if rs.exempt, err = parseRules("--proxy-exempt", exempt, parseExemption); err != nil {
+		return rs, err
+	}
+	switch {
+	case len(rs.always) > 0:
+	case len(rs.further) == 0:
+		return rs, errors.New("the reverse proxy would limit nothing; set --proxy-policies or --proxy-route")
+	case len(rs.exempt) > 0:
+		return rs, errors.New("--proxy-exempt skips only --proxy-policies, and never a route; set both or neither")
 	}
 	return rs, nil
+}
+
+// methods are the ones that a rule may name, so that a typo can't turn a limit off.
+var methods = strings.Fields("GET HEAD POST PUT PATCH DELETE OPTIONS TRACE QUERY SEARCH PURGE REPORT " +
+	"PROPFIND PROPPATCH MKCOL COPY MOVE LOCK UNLOCK")
+
+// parseRules parses rules such as "POST /login=login", whose method is optional. A value may have several rules,
+// because an environment variable can't be repeated.
+func parseRules[Rule any](flag string, values []string, parse func(method, text string) (Rule, error)) ([]Rule, error) {
+	var rules []Rule
+	for _, value := range values {
+		words := strings.Fields(value)
+		for i := 0; i < len(words); i++ {
+			method := ""
+			if upper := strings.ToUpper(words[i]); slices.Contains(methods, upper) && i+1 < len(words) {
+				method = upper
+				i++
+			}
+			if !strings.HasPrefix(words[i], "/") {
+				return nil, fmt.Errorf("%s: %q is not a path, or a method before a path; "+
+					"start each rule like /search or POST /login", flag, words[i])
+			}
+			rule, err := parse(method, words[i])
+			if err != nil {
+				return nil, fmt.Errorf("%s %s: %w", flag, words[i], err)
+			}
+			rules = append(rules, rule)
+		}
+	}
+	return rules, nil
+}
+
+var (
+	placeholder = regexp.MustCompile(`^(\{[\w-]+\}|:[\w-]+)$`)
+	// patternSyntax matches the wildcards and placeholders of common routers in a segment. Few real paths have them.
+	patternSyntax = regexp.MustCompile(`[*?{]|^[:<\[(]|\$$`)
+)
+
+func parseRoute(method, text string) (r route, err error) {
+	prefix, list, hasList := strings.Cut(text, "=")
+	if !hasList {
+		return r, errors.New("the route names no policies; use one like /search=search")
+	}
+	segments := strings.Split(prefix, "/")
+	for i, segment := range segments {
+		switch {
+		case placeholder.MatchString(segment):
+			segments[i] = "[^/]+"
+			r.hasPlaceholder = true
+		case patternSyntax.MatchString(segment):
+			return r, errors.New("a route is a prefix without wildcards or a query; " +
+				"use {name} for a whole segment, as in /users/{id}/export")
+		default:
+			segments[i] = regexp.QuoteMeta(normalize(segment))
+			r.literals = append(r.literals, segmentsOf(normalize(segment))...)
+		}
+	}
+	r.method = method
+	r.prefix = regexp.MustCompile("^" + strings.Join(segments, "/"))
+	r.policies, err = parsePolicies(list)
+	return r, err
 }
 
 func parsePolicies(list string) ([]string, error) {
@@ -51,51 +122,43 @@ func parsePolicies(list string) ([]string, error) {
 	return names, err
 }
 
-// policiesFor returns the policies of all routes that match a decoded path. If several lists name a policy, the last
-// one sets its place in the order.
-func (rs routes) policiesFor(path string) []string {
+func (rs routes) policyNames() []string {
+	names := slices.Clone(rs.always)
+	for _, r := range rs.further {
+		names = append(names, r.policies...)
+	}
+	return names
+}
+
+// policiesFor returns the policies of all routes that match a request. If several lists name a policy, the last one
+// sets its place in the order.
+func (rs routes) policiesFor(r *http.Request) []string {
 	names := rs.always
+	if slices.ContainsFunc(rs.exempt, func(e exemption) bool { return e.covers(r) }) {
+		names = nil
+	}
 	if len(rs.further) == 0 {
 		return names
 	}
-	path = strings.TrimSuffix(normalize(path), "/") + "/" // so that /api/ matches /api
-	var segments []string
-	if ambiguous.MatchString(path) {
-		segments = segmentsOf(path)
-	}
-	for _, r := range rs.further {
-		if strings.HasPrefix(path, r.prefix) || segments != nil && r.occursIn(segments) {
-			isListed := func(name string) bool { return slices.Contains(r.policies, name) }
-			names = append(slices.DeleteFunc(slices.Clone(names), isListed), r.policies...)
+	paths := possiblePaths(r)
+	for _, route := range rs.further {
+		if slices.ContainsFunc(paths, route.covers) && mayHaveMethod(r, route.method) {
+			isListed := func(name string) bool { return slices.Contains(route.policies, name) }
+			names = append(slices.DeleteFunc(slices.Clone(names), isListed), route.policies...)
 		}
 	}
 	return names
 }
 
-var (
-	// ambiguous matches what servers resolve in different ways: empty and dot segments, whitespace around a segment,
-	// backslashes, path parameters, control characters, and the start of a query or fragment.
-	ambiguous = regexp.MustCompile(`/\.{0,2}/|/ | /|[\\;?#\x00-\x1f]`)
-	escape    = regexp.MustCompile(`%[[:xdigit:]]{2}`)
-)
-
-// normalize folds case, and decodes a path again as a second proxy might.
-func normalize(path string) string {
-	path = escape.ReplaceAllStringFunc(path, func(code string) string {
-		decoded, _ := url.PathUnescape(code)
-		return decoded
-	})
-	return strings.ToLower(strings.ToUpper(path)) // only the first step turns ſ into S
-}
-
-func segmentsOf(path string) []string {
-	return strings.FieldsFunc(path, func(c rune) bool { return c <= ' ' || strings.ContainsRune(`/\;?#`, c) })
+func (r route) covers(p possiblePath) bool {
+	isUnclear := p.isAmbiguous || r.hasPlaceholder && p.hasEncodedSlash
+	return r.prefix.MatchString(p.text) || isUnclear && r.occursIn(segmentsOf(p.text))
 }
 
 // occursIn reports whether the prefix would match after removing some segments. That covers every way to resolve an
 // ambiguous path, without knowing the application's.
 func (r route) occursIn(segments []string) bool {
-	missing := segmentsOf(r.prefix)
+	missing := r.literals
 	for _, segment := range segments {
 		if len(missing) > 0 && strings.HasPrefix(segment, missing[0]) {
 			missing = missing[1:]

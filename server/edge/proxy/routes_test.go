@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"net/http"
 	"net/url"
 	"path"
 	"strings"
@@ -10,14 +11,90 @@ import (
 )
 
 func mustRoutes(t testing.TB, always string, further ...string) routes {
-	rs, err := parseRoutes(always, further)
+	rs, err := parseRoutes([]string{always}, further, nil)
 	testutil.Must(t, err)
 	return rs
 }
 
+// policiesOf returns the policies for a request such as "GET /a Name:value", or a target alone.
+func policiesOf(t testing.TB, rs routes, request string) string {
+	words := strings.Fields(request)
+	if len(words) == 1 {
+		words = []string{"GET", request}
+	}
+	u, err := url.ParseRequestURI(words[1])
+	testutil.Must(t, err)
+	r := &http.Request{Method: words[0], URL: u, Header: http.Header{}}
+	for _, header := range words[2:] {
+		name, value, _ := strings.Cut(header, ":")
+		r.Header.Add(name, value)
+	}
+	return strings.Join(rs.policiesFor(r), ",")
+}
+
+func wantPolicies(t *testing.T, rs routes, requests map[string][]string) {
+	t.Helper()
+	for want, list := range requests {
+		for _, request := range list {
+			testutil.Equal(t, request, policiesOf(t, rs, request), want)
+		}
+	}
+}
+
+func TestNoSpellingOfAMethodAvoidsARoute(t *testing.T) {
+	wantPolicies(t, mustRoutes(t, "site", "POST /login=login GET /export=export", "delete /users/=delete"), map[string][]string{
+		"site,login": {
+			"POST /login", "post /login/", "PUT /login X-HTTP-Method-Override:post", "GET /login X_Method_Override:POST",
+			"POST /x/login SCRIPT_NAME:/x", "POST /xlogin SCRIPT_NAME:/x", "POST /x/login X-Script-Name:/x/",
+			"POST /%41/login SCRIPT_NAME:/%41", "POST /%41/login SCRIPT_NAME:/A",
+		},
+		"site,export": {"GET /export", "HEAD /export", "POST /export X-HTTP-Method:GET"},
+		"site,delete": {"DELETE /users/1", "POST /users/1?a=b&_method=delete", "POST /users/1?%5Fmethod=%44ELETE"},
+		"site": {
+			"GET /login", "HEAD /login", "GET /login?_method=POST", "POST /export", "POST /users/1?method=delete",
+			"POST /x/login", "POST /x/y/login SCRIPT_NAME:/x",
+		},
+	})
+}
+
+func TestAPlaceholderMatchesOneSegment(t *testing.T) {
+	for _, route := range []string{"/users/{id}/export=export", "/users/:user_id/export=export"} {
+		wantPolicies(t, mustRoutes(t, "site", route), map[string][]string{
+			"site,export": {
+				"/users/7/export", "/Users/ann/export.csv", "/users/7/export/all", "/users/a%2Fb/export",
+				"/users/é|%2Fb/export", "/users/a%252Fb/export", "/users//export", "/users/%20/export",
+				"/users/;/export", "/users/7/x/../export",
+			},
+			"site": {"/users/export", "/users/7", "/users/7/8/export", "/v2/users/7/export", "/users/a%2Fb"},
+		})
+	}
+}
+
+func TestAnExemptionCoversOnlyWhatItPlainlyNames(t *testing.T) {
+	rs, err := parseRoutes([]string{"site"}, []string{"/static/big=big"},
+		[]string{"GET /healthz GET /", "/static/", "GET /app/assets/", "/café/"})
+	testutil.Must(t, err)
+	wantPolicies(t, rs, map[string][]string{
+		"": {
+			"GET /healthz", "GET /healthz?full=1", "GET /", "GET /static/", "HEAD /static/a/b.js?v=1",
+			"GET /static/%5Bid%5D/a%20b.js", "GET /static/.vite/a..js", "GET /caf%C3%A9/menu",
+			"GET /app/assets/a.js SCRIPT_NAME:/app",
+		},
+		"big": {"GET /static/big.zip"},
+		"site": {
+			"HEAD /healthz", "get /healthz", "POST /healthz", "GET /healthz/", "GET /healthz2", "GET /Healthz",
+			"GET /login", "GET //", "GET /static", "GET /static/../login", "GET /static/%2e%2E/login", "GET /static/..",
+			"GET /static/%252e%252e/login", "GET /static%2Fa", "GET /%73tatic/a", `GET /static/..\login`,
+			"GET /static/..%5Clogin", "GET /static/a;b", "GET /static/%c0%ae%c0%ae/login", "GET /static/a#b",
+			"GET /healthz X-HTTP-Method-Override:DELETE", "GET /static/login SCRIPT_NAME:/static",
+			"GET /app/assets/login SCRIPT_NAME:/app/assets",
+		},
+	})
+}
+
 func TestNoSpellingOfAPathAvoidsARoute(t *testing.T) {
 	rs := mustRoutes(t, "site", "/api/Search/=search")
-	for want, targets := range map[string][]string{
+	wantPolicies(t, rs, map[string][]string{
 		"site,search": {
 			"/api/search", "/api/search/", "/api/search/x?y", "/API/SEARCH", "/api/%73earch", "/api%2Fsearch",
 			"/api/%2573earch/%25", "//api//search", "//host/api/search", "/x/../api/search", "/api/x/%2e%2e/search",
@@ -29,13 +106,7 @@ func TestNoSpellingOfAPathAvoidsARoute(t *testing.T) {
 			"/page;jsessionid=1", "/a//b", "/search/../api", "/.well-known/api/search", "/100%25",
 			"/my%20api/search", "*", "/v2/api/search/", "/api/v2/search-tips/",
 		},
-	} {
-		for _, target := range targets {
-			u, err := url.ParseRequestURI(target)
-			testutil.Must(t, err)
-			testutil.Equal(t, target, strings.Join(rs.policiesFor(u.Path), ","), want)
-		}
-	}
+	})
 }
 
 func TestARouteNeverLiftsALimit(t *testing.T) {
@@ -44,7 +115,7 @@ func TestARouteNeverLiftsALimit(t *testing.T) {
 		"/": "site,web", "/api.json": "site,web,api", "/api/search": "site,web,api,search",
 		"/export": "site,export,web", "/export/../api": "site,api,export,web",
 	} {
-		testutil.Equal(t, path, strings.Join(rs.policiesFor(path), ","), want)
+		testutil.Equal(t, path, policiesOf(t, rs, path), want)
 	}
 }
 
@@ -53,7 +124,7 @@ func TestARouteMatchesWhateverResolvesToIt(t *testing.T) {
 	var try func(p string, depth int)
 	try = func(p string, depth int) {
 		for _, resolved := range []string{p, path.Clean(p), path.Clean(strings.ReplaceAll(p, `\`, "/"))} {
-			if strings.HasPrefix(resolved+"/", "/a/b/") && len(rs.policiesFor(p)) == 1 {
+			if strings.HasPrefix(resolved+"/", "/a/b/") && len(rs.policiesFor(&http.Request{URL: &url.URL{Path: p}})) == 1 {
 				t.Fatalf("%s avoids the route, but may be read as %s", p, resolved)
 			}
 		}

@@ -11,6 +11,10 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/rlstore/rlstore/internal/util/logqueue"
+	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/internal/util/port"
 	"github.com/rlstore/rlstore/limiter/fairshare"
 )
@@ -24,8 +28,8 @@ const (
 	// lingerTime lets proxies leave their open connections once the edge stops. [http.Server.Shutdown] drops requests
 	// that are on their way, and a proxy can't safely repeat a POST.
 	lingerTime = 500 * time.Millisecond
-	// drainTimeout is how long open requests may take after that.
-	drainTimeout = 10 * time.Second
+	// settleTime is how long the requests that the edge cuts off may take to release their permits.
+	settleTime = 2 * time.Second
 )
 
 // Listen opens the listener for [Config.Addr].
@@ -58,17 +62,32 @@ func removeStaleSocket(path string) {
 	}
 }
 
-// Serve forwards the requests that decide allows until ctx ends, and then finishes the open ones. Each connection has
-// at most one pending check, so l should limit their number.
-func Serve(ctx context.Context, l net.Listener, c Config, decide DecideFunc, logger *slog.Logger) error {
+// Serve forwards the requests that store allows until ctx ends, and then finishes the open ones. Each connection has at
+// most one pending check, so l should limit their number.
+func Serve(ctx context.Context, l net.Listener, c Config, store Store, r prometheus.Registerer,
+	logger *slog.Logger) error {
 	s, err := c.parse()
 	if err != nil {
 		return err
 	}
-	transport, errorLog := newTransport(s.network, s.address), slog.NewLogLogger(logger.Handler(), slog.LevelWarn)
-	defer transport.CloseIdleConnections()
-	p := &proxy{settings: s, decide: decide, forwarder: newForwarder(transport, errorLog), stopping: ctx, log: logger}
-	p.addressLog.Interval, p.checkLog.Interval, p.applicationLog.Interval = logEvery, logEvery, logEvery
+	pool, errorLog := newPool(s.network, s.address), slog.NewLogLogger(logger.Handler(), slog.LevelWarn)
+	defer pool.CloseIdleConnections()
+	p := &proxy{
+		settings: s, store: store, forwarder: newForwarder(&transport{pool: pool}, errorLog),
+		shares: fairshare.NewBudget(fairshare.MaxVisitorConns()), stopping: ctx, log: logger,
+	}
+	p.metrics = newMetrics(r, &p.open)
+	p.addressLog.Interval, p.storeLog.Interval, p.applicationLog.Interval = logEvery, logEvery, logEvery
+	if c.AccessLog == "-" {
+		p.accessLog = logqueue.New(os.Stdout)
+	} else if c.AccessLog != "" {
+		file, err := openAccessLog(c.AccessLog)
+		if err != nil {
+			return err
+		}
+		defer file.Close()
+		p.accessLog = logqueue.New(file)
+	}
 
 	requests, closeWebSockets := context.WithCancel(context.Background())
 	defer closeWebSockets()
@@ -88,10 +107,21 @@ func Serve(ctx context.Context, l net.Listener, c Config, decide DecideFunc, log
 		return fmt.Errorf("the reverse proxy stopped listening: %w", err)
 	}
 	time.Sleep(lingerTime)
-	drain, cancel := context.WithTimeout(context.Background(), drainTimeout)
+	drain, cancel := context.WithTimeout(context.Background(), c.Drain)
 	defer cancel()
-	if server.Shutdown(drain) != nil {
-		logger.Warn("closing proxied requests that are still open", "waited", drainTimeout)
+	_ = server.Shutdown(drain) // it doesn't wait for WebSockets
+	if !p.awaitRequests(drain) {
+		logger.Warn("closing proxied requests that are still open; raise --proxy-drain to wait longer", "waited", c.Drain)
+		closeWebSockets()
+		server.Close()
+		settle, cancel := context.WithTimeout(context.Background(), settleTime)
+		defer cancel()
+		p.awaitRequests(settle)
 	}
 	return nil
+}
+
+// awaitRequests reports whether all requests have ended before ctx.
+func (p *proxy) awaitRequests(ctx context.Context) bool {
+	return poll.Until(ctx, 10*time.Millisecond, func() bool { return p.open.Load() == 0 }) == nil
 }

@@ -19,7 +19,7 @@ const (
 	earlyResponseTime = 5 * time.Second
 )
 
-func newTransport(network, address string) *http.Transport {
+func newPool(network, address string) *http.Transport {
 	dialer := net.Dialer{Timeout: dialTimeout}
 	t := &http.Transport{
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {

@@ -13,12 +13,12 @@ import (
 // trust says whose X-Forwarded-For counts. Peers on a Unix socket are always trusted.
 type trust struct {
 	proxies clientip.Proxies
-	isSet   bool // even if to "none"
+	isNone  bool // the user has said that there are none
 }
 
 func parseTrust(list []string) (trust, error) {
-	t := trust{isSet: len(list) > 0}
-	if len(list) == 1 && list[0] == "none" {
+	t := trust{isNone: len(list) == 1 && list[0] == "none"}
+	if t.isNone {
 		return t, nil
 	}
 	for _, text := range list {
@@ -38,6 +38,9 @@ func parseTrust(list []string) (trust, error) {
 	return t, nil
 }
 
+// covers reports whether a peer is a trusted proxy. A peer on a Unix socket has no valid address.
+func (t trust) covers(peer netip.Addr) bool { return !peer.IsValid() || t.proxies.Contains(peer) }
+
 type visitor struct {
 	address  netip.Addr
 	viaProxy bool // a trusted one
@@ -46,22 +49,21 @@ type visitor struct {
 var (
 	errNoHeader = errors.New("a proxy that rlstore edge trusts sent no address in X-Forwarded-For. Make it send one " +
 		"(in nginx: proxy_set_header X-Forwarded-For $remote_addr;), or remove it from --proxy-trust if it is no proxy")
-	errNoTrust = errors.New("a private address sent X-Forwarded-For to rlstore edge. List your proxies' networks " +
-		"in --proxy-trust, or set --proxy-trust none to ignore the header")
+	errNoTrust = errors.New("a private address that rlstore edge doesn't trust sent X-Forwarded-For. " +
+		"List your proxies' networks in --proxy-trust, or set --proxy-trust none to ignore the header")
 )
 
 // visitorOf fails rather than guess, because a wrong guess would put all visitors into one bucket or let them choose
-// their own.
+// their own. With an error, it returns the peer.
 func (t trust) visitorOf(r *http.Request) (visitor, error) {
 	peer, forwardedFor := clientip.Parse(r.RemoteAddr), r.Header["X-Forwarded-For"]
-	onUnixSocket := !peer.IsValid()
-	address, isForwarded := t.proxies.Caller(r.RemoteAddr, onUnixSocket, forwardedFor)
+	address, isForwarded := t.proxies.Caller(r.RemoteAddr, !peer.IsValid(), forwardedFor)
 	switch {
 	case isForwarded:
-	case onUnixSocket || t.proxies.Contains(peer):
-		return visitor{}, errNoHeader
-	case !t.isSet && forwardedFor != nil && clientip.IsPrivate(peer):
-		return visitor{}, errNoTrust
+	case t.covers(peer):
+		return visitor{peer, true}, errNoHeader
+	case !t.isNone && forwardedFor != nil && clientip.IsPrivate(peer):
+		return visitor{peer, false}, errNoTrust
 	}
 	return visitor{address, isForwarded}, nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/rlstore/rlstore/internal/util/logqueue"
 	"github.com/rlstore/rlstore/observe/tracing"
 	"github.com/rlstore/rlstore/server/edge"
+	"github.com/rlstore/rlstore/server/edge/proxy"
 )
 
 // NewEdge returns the edge command.
@@ -88,12 +89,18 @@ Here, --timeout is how long a take waits for the cluster, and its default is 2s.
 	f.BoolVar(&onlyEndpoints, "only-endpoints", false, "connect only to --endpoints, for a cluster behind a gateway")
 	f.StringVar(&cfg.Proxy.Addr, "proxy-addr", "", "`address` of the reverse proxy: HOST:PORT or unix:PATH")
 	f.StringVar(&cfg.Proxy.To, "proxy-to", "", "the application's `address`: http://HOST:PORT or unix:PATH")
-	f.StringVar(&cfg.Proxy.Policies, "proxy-policies", "", "`policies` to check for every request, such as site,web")
+	f.StringSliceVar(&cfg.Proxy.Policies, "proxy-policies", nil, "`policies` to check for every request, such as site,web")
 	f.StringArrayVar(&cfg.Proxy.Routes, "proxy-route", nil,
-		"`route` with further policies for a path prefix, such as /search=search (repeatable)")
+		"`route` with further policies for a path prefix, such as 'POST /login=login' (repeatable)")
+	f.StringArrayVar(&cfg.Proxy.Exempt, "proxy-exempt", nil,
+		"`path` that skips --proxy-policies, such as 'GET /healthz' or /static/ (repeatable)")
+	f.StringArrayVar(&cfg.Proxy.Refund, "proxy-refund", nil,
+		"`rule` with a policy and the statuses that refund its take, such as web=401,5xx (repeatable)")
 	f.StringSliceVar(&cfg.Proxy.Trust, "proxy-trust", nil,
 		"`networks` of the proxies in front, or none to ignore X-Forwarded-For")
 	f.StringVar(&cfg.Proxy.CORSOrigin, "proxy-cors-origin", "", "`origin` whose pages may read denials, or *")
+	f.StringVar(&cfg.Proxy.AccessLog, "proxy-access-log", "", "`file` for one JSON line per request, or - for standard output")
+	f.DurationVar(&cfg.Proxy.Drain, "proxy-drain", proxy.DefaultDrain, "how long open requests may continue after SIGTERM")
 	return cmd
 }
 

@@ -1,0 +1,114 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/httpapi"
+	"github.com/rlstore/rlstore/internal/middleware"
+	"github.com/rlstore/rlstore/internal/pipeline/adapter"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// A charge is what one policy has decided about an exchange.
+type charge struct {
+	*middleware.Charge
+	policy      string
+	isAnonymous bool
+}
+
+// charge implements [httpapi.Check.Charge] with the code of the Go middleware.
+func (x *exchange) charge(p httpapi.CheckedPolicy) (httpapi.Charge, error) {
+	rule := p.Rule
+	rule.Proxies = 1 // X-Forwarded-For has only the visitor's address by now
+	keyHeaders := keyHeadersOf(rule)
+	for _, name := range keyHeaders {
+		dropAliases(x.r.Header, name)
+	}
+	if isBarePreflight(x.r, keyHeaders) {
+		if p.IsBilled {
+			return httpapi.Charge{}, httpapi.ErrSkipPolicy
+		}
+		// It can't be free altogether, because many applications ignore the method.
+		rule.Key = append(slices.Clip(rule.Key), api.KeyAddress)
+	}
+	key, isAnonymous, err := httpapi.KeyOf(x.r, rule)
+	if err != nil {
+		return httpapi.Charge{}, err
+	}
+	ctx := context.WithoutCancel(x.r.Context()) // the check itself handles a hang-up
+	c, err := x.ask(ctx, p.Name, key, isAnonymous)
+	if err != nil {
+		problem := adapter.RemoteOf(x.store.Client).AsProblem(err)
+		x.store.Recorder.FailedWith(problem.Code)
+		return httpapi.Charge{}, problem
+	}
+	x.charges = append(x.charges, charge{c, p.Name, isAnonymous})
+	d := &c.Decision
+	x.store.Recorder.Decided(d.Policy, d.Source, d.Allowed, d.Shadowed)
+	result := httpapi.Charge{
+		Allowed: d.Allowed, Limits: middleware.HeaderLimits(d), Revision: d.PolicyRevision,
+		Abort: func() { c.Abort(ctx) },
+	}
+	if !d.Allowed {
+		result.RetryAfter = middleware.RetryAfter(d)
+	}
+	return result, nil
+}
+
+func keyHeadersOf(rule api.Check) (names []string) {
+	for _, source := range rule.Key {
+		if _, name, isHeader := strings.Cut(source, ":"); isHeader {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// ask takes a token, along with a permit if the key has a concurrency limit. The cached policy predicts that, unless it
+// has just changed or the key has an override.
+func (x *exchange) ask(ctx context.Context, policy, key string, isAnonymous bool) (*middleware.Charge, error) {
+	request := middleware.Request{
+		Taker: x.store.Client, Policy: policy, Key: key, Cost: 1,
+		Refundable: x.refunds[policy] != nil, Outage: &x.outage, OnError: x.reportError,
+	}
+	if isAnonymous {
+		request.Options = []client.TakeOption{client.Anonymous()}
+		policy = api.Anonymous(policy)
+	}
+	if known := adapter.RemoteOf(x.store.Client).KnownPolicy(policy); known != nil {
+		hasPermits := func(l wire.Limit) bool { return wire.Algorithms[l.Algorithm].Permits }
+		request.WantsPermit = slices.ContainsFunc(known.Limits, hasPermits)
+	}
+	c, err := request.Decide(ctx)
+	if errors.Is(err, client.ErrPermitRequired) && !request.WantsPermit {
+		request.WantsPermit = true
+		return request.Decide(ctx)
+	}
+	return c, err
+}
+
+func (p *proxy) reportError(err error) {
+	if !errors.Is(err, client.ErrPermitRequired) {
+		p.storeLog.Do(func() { p.log.Error("cannot check a request", "error", err) })
+	}
+}
+
+// abortCharges is for a request that the application hasn't answered.
+func (x *exchange) abortCharges() {
+	for _, c := range x.charges {
+		c.Abort(x.r.Context())
+	}
+}
+
+// settleCharges applies --proxy-refund and releases the permits. If the visitor hung up before the application
+// responded, there is no status, so hanging up earns no refund.
+func (x *exchange) settleCharges() {
+	for _, c := range x.charges {
+		c.Settle(x.r.Context(), x.source == fromApplication && x.refunds.cover(c.policy, x.status))
+	}
+}

@@ -1,0 +1,109 @@
+package proxy
+
+import (
+	"cmp"
+	"net/http"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Applications differ in how they read a request's path and method. This file finds all the readings.
+
+var (
+	// ambiguous matches what servers resolve in different ways: empty and dot segments, whitespace around a segment,
+	// backslashes, path parameters, control characters, and the start of a query or fragment.
+	ambiguous = regexp.MustCompile(`/\.{0,2}/|/ | /|[\\;?#\x00-\x1f]`)
+	escape    = regexp.MustCompile(`%[[:xdigit:]]{2}`)
+
+	// mountHeaders name a prefix that Gunicorn and some WSGI middleware remove from the path.
+	mountHeaders = []string{"Script_name", "X-Script-Name"}
+	// methodHeaders replace the method in many frameworks.
+	methodHeaders = []string{"X-Http-Method-Override", "X-Http-Method", "X-Method-Override"}
+)
+
+// A possiblePath is one way to read the path of a request.
+type possiblePath struct {
+	text            string // normalized, and ending in a slash so that the prefix /api/ matches /api
+	isAmbiguous     bool
+	hasEncodedSlash bool
+}
+
+func possiblePaths(r *http.Request) []possiblePath {
+	raw := rawPath(r)
+	paths := []possiblePath{readPath(raw)}
+	for _, mount := range valuesOf(r.Header, mountHeaders) {
+		for _, path := range []string{raw, r.URL.Path} { // some compare after decoding
+			if rest, ok := strings.CutPrefix(path, mount); ok {
+				paths = append(paths, readPath("/"+strings.TrimPrefix(rest, "/")))
+			}
+		}
+	}
+	return paths
+}
+
+// readPath decodes a path twice, as a second proxy might.
+func readPath(raw string) possiblePath {
+	path := normalize(unescape(raw))
+	text := withFinalSlash(path)
+	return possiblePath{text, ambiguous.MatchString(text), strings.Count(path, "/") > strings.Count(raw, "/")}
+}
+
+func rawPath(r *http.Request) string { return cmp.Or(r.URL.RawPath, r.URL.EscapedPath()) }
+
+func withFinalSlash(path string) string { return strings.TrimSuffix(path, "/") + "/" }
+
+// unescape decodes what it can.
+func unescape(text string) string {
+	return escape.ReplaceAllStringFunc(text, func(code string) string {
+		decoded, _ := url.PathUnescape(code)
+		return decoded
+	})
+}
+
+// normalize decodes text and folds its case.
+func normalize(text string) string {
+	return strings.ToLower(strings.ToUpper(unescape(text))) // only the first step turns ſ into S
+}
+
+func segmentsOf(path string) []string {
+	return strings.FieldsFunc(path, func(c rune) bool { return c <= ' ' || strings.ContainsRune(`/\;?#`, c) })
+}
+
+// mayHaveMethod reports whether an application could handle r with method. Every request may have the method "".
+func mayHaveMethod(r *http.Request, method string) bool {
+	names := func(text string) bool {
+		text = strings.ToUpper(text)
+		return strings.Contains(text, method) || method == http.MethodGet && strings.Contains(text, http.MethodHead)
+	}
+	return names(r.Method) || slices.ContainsFunc(methodOverrides(r), names)
+}
+
+// methodOverrides returns the values with which r asks for another method.
+func methodOverrides(r *http.Request) []string {
+	values := valuesOf(r.Header, methodHeaders)
+	if r.Method == http.MethodGet || r.URL.RawQuery == "" {
+		return values
+	}
+	for parameter := range strings.SplitSeq(normalize(r.URL.RawQuery), "&") {
+		if name, value, _ := strings.Cut(parameter, "="); looksAlike(name, "_method") {
+			values = append(values, value)
+		}
+	}
+	return values
+}
+
+// valuesOf returns the values of some headers, under any of their spellings.
+func valuesOf(h http.Header, names []string) (all []string) {
+	for name, values := range h {
+		if isAnyOf(name, names) {
+			all = append(all, values...)
+		}
+	}
+	return all
+}
+
+func isAnyOf(header string, names []string) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return looksAlike(header, name) })
+}

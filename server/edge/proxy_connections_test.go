@@ -1,0 +1,139 @@
+package edge_test
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/rlstore/rlstore/cluster-test/process"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/server/edge/proxy"
+)
+
+var ample = proxy.Config{Policies: []string{"ample"}}
+
+// startRawApp runs serve for each connection, and returns the configuration of a proxy in front of it.
+func startRawApp(t *testing.T, serve func(conn net.Conn, requests *bufio.Reader)) proxy.Config {
+	l, err := net.Listen("tcp", process.FreeAddr())
+	testutil.Must(t, err)
+	context.AfterFunc(t.Context(), func() { l.Close() })
+	go func() {
+		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+			go func() {
+				defer conn.Close()
+				serve(conn, bufio.NewReader(conn))
+			}()
+		}
+	}()
+	c := ample
+	c.To = "http://" + l.Addr().String()
+	return c
+}
+
+func testALoggedInConnectionIsNeverShared(t *testing.T, h home) {
+	const ntlmChallenge = "TlRMTVNTUAACAAAA"
+	var users sync.Map // by connection
+	p := startProxied(t, h.url, ample, func(w http.ResponseWriter, r *http.Request) {
+		scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+		if token == "hello" {
+			w.Header().Set("WWW-Authenticate", scheme+" "+ntlmChallenge)
+		} else if token != "" {
+			users.Store(r.RemoteAddr, token)
+		}
+		if _, ok := users.Load(r.RemoteAddr); !ok {
+			w.Header().Add("WWW-Authenticate", "Negotiate")
+			w.WriteHeader(http.StatusUnauthorized)
+		}
+	})
+	for _, scheme := range []string{"NTLM", "Negotiate", "ntlm"} {
+		testutil.Equal(t, scheme, p.send(t, "GET /", "Authorization: "+scheme+" ann").status, 200)
+		testutil.Equal(t, "a stranger after "+scheme, p.send(t, "GET /").status, 401)
+		res := p.send(t, "GET /", "Authorization: "+scheme+" hello")
+		testutil.Contains(t, "a challenge", fmt.Sprint(res.status, res.body), "501", "NTLM needs", "use Kerberos")
+	}
+}
+
+// Like uWSGI, this application answers once on each connection, and closes it without notice a little later.
+func testNoPostGoesToAConnectionThatMayClose(t *testing.T, h home) {
+	var lastConn atomic.Pointer[net.Conn]
+	c := startRawApp(t, func(conn net.Conn, requests *bufio.Reader) {
+		if r, err := http.ReadRequest(requests); err == nil {
+			io.Copy(io.Discard, r.Body)
+			if last := lastConn.Swap(&conn); last != nil {
+				(*last).Close()
+			}
+			io.WriteString(conn, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
+			requests.ReadByte()
+		}
+	})
+	p := startProxied(t, h.url, c, nil)
+	for range 10 {
+		for _, request := range []string{"GET /", "GET /", "POST / order", "DELETE /", "POST / order"} {
+			p.want(t, request, 200)
+		}
+	}
+}
+
+func testPostsAloneEarnThePool(t *testing.T, h home) {
+	h.mustPut(t, "posts", "limits: [{rate: 1000000, per: 1s}]")
+	var connections sync.Map
+	p := startProxied(t, h.url, proxy.Config{Policies: []string{"posts"}}, func(w http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body)
+		_, isReused := connections.LoadOrStore(r.RemoteAddr, true)
+		fmt.Fprint(w, "reused: ", isReused)
+	})
+	p.await(t, "POST / order", "reused: true")
+}
+
+func testInterimResponsesReachOnlyThoseWhoKnowThem(t *testing.T, h home) {
+	hint := func(w http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body)
+		w.WriteHeader(http.StatusEarlyHints)
+	}
+	behindProxy := ample
+	behindProxy.Trust = []string{"127.0.0.1"}
+	direct, proxied := startProxied(t, h.url, ample, hint), startProxied(t, h.url, behindProxy, hint)
+	for _, c := range []struct{ addr, request, want string }{
+		{direct.addr, "GET / HTTP/1.1\r\n\r\n", "[103 200]"},
+		{direct.addr, "PUT / HTTP/1.1\r\nExpect: 100-continue\r\nContent-Length: 1\r\n\r\nx", "[100 103 200]"},
+		{direct.addr, "GET / HTTP/1.0\r\n\r\n", "[200]"},
+		{proxied.addr, "GET / HTTP/1.1\r\nX-Forwarded-For: 192.0.2.1\r\n\r\n", "[200]"},
+	} {
+		responses := bufio.NewReader(dial(t, c.addr, strings.Replace(c.request, "\r\n", "\r\nHost: h\r\n", 1)))
+		var statuses []int
+		for len(statuses) == 0 || statuses[len(statuses)-1] < 200 {
+			res, err := http.ReadResponse(responses, nil)
+			testutil.Must(t, err)
+			statuses = append(statuses, res.StatusCode)
+		}
+		testutil.Equal(t, c.request, fmt.Sprint(statuses), c.want)
+	}
+}
+
+func testUnusualHeadersPass(t *testing.T, h home) {
+	c := startRawApp(t, func(conn net.Conn, requests *bufio.Reader) {
+		if r, err := http.ReadRequest(requests); err == nil {
+			io.WriteString(conn, "HTTP/1.0 200 OK\r\nx-amz-meta-owner: ann\r\nContent-Type: text/event-stream\r\n\r\n")
+			r.Header.Write(conn)
+		}
+	})
+	const request = "DELETE / HTTP/1.0\r\nContent-Length: 0\r\nProxy-Authorization: Bearer x\r\nSCRIPT_NAME: /x\r\n" +
+		"X-Forwarded-For: 192.0.2.1\r\n\r\n"
+	for trust, viaProxy := range map[string]bool{"none": false, "127.0.0.1": true} {
+		c.Trust = []string{trust}
+		text, err := io.ReadAll(dial(t, startProxied(t, h.url, c, nil).addr, request))
+		testutil.Must(t, err)
+		testutil.Contains(t, "the exchange", string(text),
+			"x-amz-meta-owner: ann", "Content-Length: 0", "Proxy-Authorization: Bearer x")
+		for _, header := range []string{"Script_name: /x", "X-Accel-Buffering: no"} {
+			testutil.Equal(t, header+", trusting "+trust, strings.Contains(string(text), header), viaProxy)
+		}
+	}
+}
