@@ -30,7 +30,7 @@ type customer struct {
 	*search
 
 	// Only on the customer's own page, and only if a pattern can stand for the tag.
-	Accounts []*bucket // the tag's pattern in the policies that have plans or know the customer, and in the chosen one
+	Accounts []*bucket // the tag's pattern in the chosen policy, and in those with plans or a record of the customer
 	Unseen   []string  // the other policies
 	Denials  *denialTable
 }

@@ -118,7 +118,7 @@ func (s *search) run(req *pageRequest, only string, list api.PolicyList, timeout
 	return s.trim(), nil
 }
 
-// spelling returns text if a part of some match is exactly that, or else the only part that differs just in case, or "".
+// spelling returns text if a part of some match is exactly that, or else the only part in another case, or "".
 func (s *search) spelling(text string, partOf func(key string) string) string {
 	var found []string
 	for _, m := range s.Matches {

@@ -12,7 +12,7 @@ type BillChange struct {
 	From, To    int64
 }
 
-// RefundQuery selects the rows that a refund can lower. It covers all windows, because one may end between two listings.
+// RefundQuery selects the rows that a refund can lower. It covers all windows, since one may end between listings.
 func RefundQuery(policy, key string, anonymous bool) api.UsageQuery {
 	if anonymous {
 		policy = api.Anonymous(policy)

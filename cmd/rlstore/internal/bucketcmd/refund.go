@@ -77,8 +77,8 @@ shows that usage before and after.`,
 					"its limits are full, or the take was refunded before or belongs to an earlier window\n", o.key)
 			default:
 				verdict = "refund applied"
-				fmt.Fprintf(a.Stderr, "warning: the tightest limit of %q got no tokens back, but its other limits or its "+
-					"bill may have changed; check 'rlstore usage list' before you repeat the refund\n", o.key)
+				fmt.Fprintf(a.Stderr, "warning: the tightest limit of %q got no tokens back, but its other limits "+
+					"or its bill may have changed; check 'rlstore usage list' before you repeat the refund\n", o.key)
 			}
 			if a.WantsJSON() {
 				o.writeBillChanges(ctx, a.Stderr, c, changes)
