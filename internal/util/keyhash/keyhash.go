@@ -30,8 +30,24 @@ func UsualSpelling(key string) string {
 	return key
 }
 
+// OfBearer returns the hash of an Authorization header with key as its bearer token, or "" if key may have a scheme.
+func OfBearer(key string) string {
+	if strings.ContainsAny(key, " \t") {
+		return ""
+	}
+	return Of("Bearer " + key)
+}
+
+// secretSuffixes omits a bare "key", which also ends names such as X-Tenant-Key.
+var secretSuffixes = []string{
+	"authorization", "cookie", "token", "secret", "password",
+	"apikey", "accesskey", "authkey", "privatekey", "secretkey", "subscriptionkey",
+}
+
+var withoutSeparators = strings.NewReplacer("-", "", "_", "")
+
 // IsSecretHeader reports whether a header's name says that it holds credentials, as Authorization and X-Api-Key do.
 func IsSecretHeader(name string) bool {
-	endsWith := func(suffix string) bool { return strings.HasSuffix(strings.ToLower(name), suffix) }
-	return slices.ContainsFunc([]string{"authorization", "api-key", "apikey", "auth-token", "access-token"}, endsWith)
+	name = withoutSeparators.Replace(strings.ToLower(name))
+	return slices.ContainsFunc(secretSuffixes, func(suffix string) bool { return strings.HasSuffix(name, suffix) })
 }
