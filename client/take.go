@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 
@@ -180,7 +181,9 @@ func (c *Client) Reset(ctx context.Context, policy, key string, opts ...TakeOpti
 		return err
 	}
 	// This comes last, because a denial before the refill would start another block.
-	if err := c.Unblock(ctx, policy, key, opts...); err != nil {
+	err := c.Unblock(ctx, policy, key, opts...)
+	isGone := errors.Is(err, ErrInvalidRequest) // the reset has removed all that was stored for a raw key
+	if err != nil && !isGone {
 		why := withKind(ErrUnavailable, err).Reason() // err itself may say that nothing was applied
 		partial := fmt.Errorf("the key was refilled, but may still be blocked: %s", why)
 		return newError(ErrOutcomeUnknown, partial, ctx.Err())

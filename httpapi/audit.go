@@ -5,6 +5,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/observe/audit"
 	"github.com/rlstore/rlstore/observe/tracing"
 )
@@ -35,7 +36,7 @@ func isImport(kind wire.Kind) bool  { return kind.Traits().Audit == wire.AuditPe
 
 // auditKeyEdits writes a line for each edit of a key in a batch. The Go client sends some in batches, so the route
 // doesn't tell. encoded and err are the limiter's answer.
-func (h *Handler) auditKeyEdits(r *request, b *wire.Batch, encoded []byte, err error) {
+func (h *Handler) auditKeyEdits(r *request, b *wire.Batch, refused limiter.Refusals, encoded []byte, err error) {
 	if h.Audit == nil || !b.HasAny(isKeyEdit) || !r.HasRole(api.RoleWrite) {
 		return
 	}
@@ -49,7 +50,7 @@ func (h *Handler) auditKeyEdits(r *request, b *wire.Batch, encoded []byte, err e
 		if err == nil {
 			_, err = reply.Next(&res)
 		}
-		if !isKeyEdit(op.Kind) {
+		if !isKeyEdit(op.Kind) || refused.Of(b, &op) != nil { // a refused key is a secret
 			continue
 		}
 		result := err

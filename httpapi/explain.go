@@ -36,10 +36,14 @@ func (h *Handler) explainTake(w http.ResponseWriter, r *request) error {
 		return err
 	}
 	key := &keyBody{Policy: req.Policy, Key: req.Key, Anonymous: req.Anonymous}
-	res, err := h.runOne(r, wire.Op{Kind: wire.Peek, Cost: cost, Priority: req.Priority, WantsReceipt: true}, key, false)
+	peek := wire.Op{Kind: wire.Peek, Cost: cost, Priority: req.Priority, WantsReceipt: true}
+	skipsLog := cost == 1 && h.namesRawKey(key) // other costs need the log
+	peek.WantsHeld = skipsLog                   // so that only the leader answers
+	res, err := h.runOne(r, peek, key, skipsLog)
 	if err != nil {
 		return err
 	}
+	res.Held = nil
 	name, _ := api.CutAnonymous(*req.Policy)
 	p, err := h.policy(r, name)
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policy/hazards"
@@ -37,6 +38,15 @@ func (h *Handler) refuseHazards(r *request, e editRequest, find func(hazards.Sto
 			return lookup.hasSpent(&p.Doc, key) || anonymous != nil && lookup.hasSpent(anonymous, key)
 		},
 	}
+	if !e.force {
+		stored.Grants = func(visit func(*api.Grant) error) error {
+			_, err := h.Usage.EachGrant(r.Context(), fsm.CreditQuery{Policy: e.policy}, visit)
+			return err
+		}
+		stored.Usage = func(visit func(*api.Usage) error) error {
+			return h.Usage.Each(r.Context(), api.UsageQuery{Policy: e.policy}, func(api.UsageList) {}, visit)
+		}
+	}
 	return hazards.Refusal(find(stored), e.force)
 }
 
@@ -62,6 +72,9 @@ func (h *Handler) admitOverrides(r *request, e editRequest, put []api.Override, 
 		mayBeInvalid := func(o api.Override) bool { return o.Limits != nil }
 		if e.force && !slices.ContainsFunc(put, mayBeInvalid) {
 			return nil
+		}
+		if list := h.refusedOverride(r, e, put, removed); list != nil {
+			return list // the other hazards would name the key
 		}
 		return hazards.OfOverrides(stored, put, removed)
 	})

@@ -79,9 +79,10 @@ func (r *request) releaseSurplus(b *wire.Batch) {
 func (r *request) do(b *wire.Batch, o limiter.Options) ([]byte, error) {
 	o.NoForward, o.Reserved = r.noForward, true
 	o.Began = r.start
+	o.Refused = r.handler.refusedOps(r, b)
 	r.releaseSurplus(b)
 	reply, err := r.handler.entryPoint.Do(r.Context(), &r.Identity, b, o)
-	r.handler.auditKeyEdits(r, b, reply, err)
+	r.handler.auditKeyEdits(r, b, o.Refused, reply, err)
 	r.handler.auditImports(r, b, reply, err)
 	return reply, err
 }

@@ -36,6 +36,8 @@ type Options struct {
 	// WantsHeld makes a stale peek report [wire.Result.Held], in which case the peek does need the leader.
 	WantsHeld bool
 	AfterMS   uint32 // see [wire.Op]
+	// Refused makes some administrative operations fail. It can be nil.
+	Refused Refusals
 
 	origin        origin
 	forbidden     forbidden

@@ -44,6 +44,9 @@ type Stored struct {
 	Limits func(part *api.Policy, id api.OverrideID) []api.Limit
 	// IsUsed reports whether a key is known to have spent tokens.
 	IsUsed func(key string) bool
+	// Grants and Usage list the policy's credits and its current usage. Both are nil if they needn't be checked.
+	Grants func(visit func(*api.Grant) error) error
+	Usage  func(visit func(*api.Usage) error) error
 }
 
 // Empty returns what is stored for a policy that doesn't exist.

@@ -61,24 +61,6 @@ func displaced(old, next *api.Check) []string {
 	return before
 }
 
-// isRawSecret reports whether o names a key as callers send it, although a check only passes on its hash.
-func isRawSecret(check *api.Check, o *api.Override) bool {
-	hashesAll := hasSource(check, api.KeySecret) && forgeableHeader(check) == ""
-	return hashesAll && !overrides.NamesAddresses(o) && o.Key != "*" && !hashForm.MatchString(o.Key)
-}
-
-// rawSecret names only the key's hash, because errors end up in logs.
-func rawSecret(policyName string, o *api.Override) Hazard {
-	if overrides.IsShared(*o) {
-		return hazard("policy %s counts requests by the hash of their key, so a pattern would match none of them; "+
-			"name each key's hash", policyName)
-	}
-	h := hazard("policy %s counts requests by the hash of their key, so an override for the key itself would have no "+
-		"effect, and the read role could see it; use its hash, %s (--secret)", policyName, keyhash.Of(o.Key))
-	h.HasSecret = true
-	return h
-}
-
 // missedCallers finds why o matches none of the callers that it seems to name.
 func missedCallers(check *api.Check, o *api.Override) (_ Hazard, ok bool) {
 	if human.IsRounded(o.Key) {
@@ -143,6 +125,8 @@ func isNewlyMissed(old, next *api.Check, o *api.Override) bool {
 		return overrides.EscapingHeader(next, o) != "" && overrides.EscapingHeader(old, o) == ""
 	case hashForm.MatchString(o.Key) && hasSource(old, api.KeySecret):
 		return loses(api.KeySecret)
+	case hashForm.MatchString(o.Key) && hasSource(next, api.KeySecret): // it was written for the new check
+		return false
 	}
 	return loses(api.KeyHeader)
 }

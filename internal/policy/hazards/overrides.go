@@ -19,7 +19,7 @@ func OfOverrides(stored Stored, put []api.Override, removed []api.OverrideID) (l
 		before := stored.own(o.ID())
 		isStored := before != nil
 		if !isStored && isRawSecret(check, o) {
-			list = append(list, rawSecret(p.Name, o))
+			list = append(list, rawSecret(p, o))
 			continue // the other hazards would name the key
 		}
 		// An application can make other keys of addresses than the middleware does, such as an IPv6 /56. Finding that

@@ -8,6 +8,7 @@ import (
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policy/describe"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
+	"github.com/rlstore/rlstore/internal/util/keyhash"
 )
 
 // OfPolicy returns the hazards of creating a policy, or of replacing the stored one.
@@ -90,20 +91,38 @@ func ofCheck(stored Stored, next *api.Policy) (list []Hazard) {
 	if slices.Equal(old.Key, check.Key) {
 		return nil
 	}
-	var missed tally
+	var candidates []api.OverrideID
+	hashes, isHashing := map[api.OverrideID]bool{}, startsHashing(old, check)
 	for o := range stored.Overrides {
-		if !isNewlyMissed(old, check, &o) {
+		if isNewlyMissed(old, check, &o) {
+			candidates = append(candidates, o.ID())
+		} else if isHashing && hashForm.MatchString(o.Key) {
+			hashes[o.ID()] = true
+		}
+	}
+	var missed tally
+	advice := "use a separate policy for the new key, or remove those first"
+	for _, id := range candidates {
+		hashed, o := id, api.Override{Key: id.Key, Network: id.Network}
+		hashed.Key = keyhash.Of(id.Key)
+		if hashes[hashed] { // the raw key needs its own until the edit
 			continue
 		}
-		if isRawSecret(check, &o) {
-			o.Key = "a raw key" // errors end up in logs
+		isRaw := isRawSecret(check, &o) || isHashing && !overrides.NamesAddresses(&o) && !hashForm.MatchString(o.Key)
+		if isRaw {
+			id.Key = "a raw key" // errors end up in logs
+			if id.Action != api.ActionBan {
+				id.Key = "for a raw key"
+			}
+			advice = "first write each one for the key's hash too (--secret), or remove it"
 		}
-		missed.add(o.ID())
+		missed.add(id)
 	}
 	if missed.count > 0 {
-		list = append(list, hazard("with the new check.key of policy %s, requests would no longer match %s; "+
-			"use a separate policy for the new key, or remove those first", next.Name, &missed))
+		list = append(list, hazard("with the new check.key of policy %s, requests would no longer match %s; %s",
+			next.Name, &missed, advice))
 	}
+	list = append(list, leftBehind(stored, old, check)...)
 	if header := forgeableHeader(check); header != "" && forgeableHeader(old) == "" {
 		if exemption := firstExemptAddress(stored); exemption != nil {
 			list = append(list, forgedExemption(next.Name, header, exemption))

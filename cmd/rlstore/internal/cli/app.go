@@ -33,6 +33,7 @@ type App struct {
 
 	client      *client.Client // set by Connect
 	keyIsHashed bool           // see [App.AcceptSecret]
+	bareSecret  *bareSecret    // nil unless that key lacks a scheme
 	keyIsExact  bool           // see [App.AcceptAddress]
 }
 

@@ -55,8 +55,10 @@ func (a *App) Connect(ctx context.Context) (*client.Client, error) {
 	if found.FallbackReason != "" {
 		fmt.Fprintf(a.Stderr, "%s; using %s in the same cluster\n", found.FallbackReason, found.URLs[0])
 	}
-	a.client, err = a.NewClient(found.URLs)
-	return a.client, err
+	if a.client, err = a.NewClient(found.URLs); err != nil {
+		return nil, err
+	}
+	return a.client, a.bareSecret.check(ctx, a.client)
 }
 
 // withAdvice adds advice to the error if no node has responded.

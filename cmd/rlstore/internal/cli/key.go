@@ -17,6 +17,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/policy/describe"
+	"github.com/rlstore/rlstore/internal/policy/hazards"
 	"github.com/rlstore/rlstore/internal/text/textfile"
 	"github.com/rlstore/rlstore/internal/util/clientip"
 	"github.com/rlstore/rlstore/internal/util/keyhash"
@@ -44,7 +45,7 @@ func (a *App) AcceptSecret(cmd *cobra.Command) *cobra.Command {
 
 func (a *App) hashKey(cmd *cobra.Command, args []string) (err error) {
 	if flag := cmd.Flags().Lookup("key"); flag != nil {
-		hash, err := a.hashOf(flag.Value.String())
+		hash, err := a.hashOf(cmd, args, flag.Value.String())
 		if err != nil {
 			return err
 		}
@@ -53,11 +54,11 @@ func (a *App) hashKey(cmd *cobra.Command, args []string) (err error) {
 	if len(args) < 2 {
 		return Usagef("--secret needs a KEY")
 	}
-	args[1], err = a.hashOf(args[1]) // cobra passes the same slice to RunE
+	args[1], err = a.hashOf(cmd, args, args[1]) // cobra passes the same slice to RunE
 	return err
 }
 
-func (a *App) hashOf(secret string) (string, error) {
+func (a *App) hashOf(cmd *cobra.Command, args []string, secret string) (string, error) {
 	if strings.HasSuffix(secret, "*") {
 		return "", Usagef("--secret doesn't work with a pattern, because hashes have no common prefix; " +
 			"if the key itself ends in *, pass - and type it")
@@ -75,7 +76,40 @@ func (a *App) hashOf(secret string) (string, error) {
 	if secret == "" {
 		return "", Usagef("--secret needs a key, and it is empty")
 	}
-	return keyhash.Of(secret), nil
+	hash := keyhash.Of(secret)
+	if bearer := keyhash.OfBearer(secret); bearer != "" && len(args) > 0 {
+		isRemoval := cmd.Name() == "rm" || cmd.Name() == "void"
+		a.bareSecret = &bareSecret{policy: args[0], hash: hash, bearerHash: bearer, isRemoval: isRemoval}
+	}
+	return hash, nil
+}
+
+// bareSecret is a key of --secret that has no scheme. Only the CLI sees that, because it sends the hash.
+type bareSecret struct {
+	policy, hash, bearerHash string
+	isRemoval                bool
+}
+
+// check returns an error if the key's holder seems to send it with a scheme, and so has another hash. s may be nil.
+func (s *bareSecret) check(ctx context.Context, c *client.Client) error {
+	if s == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, hintTimeout)
+	defer cancel()
+	bare, err := c.Explain(ctx, s.policy, s.hash, 1)
+	isInUse := HasSpent(&bare) || bare.BlockedForMS > 0 || bare.PausedForMS > 0
+	if err != nil || isInUse || s.isRemoval && HasRecord(&bare) { // after an error, the command says what is wrong
+		return nil
+	}
+	if !hazards.NeedsScheme(bare.Check) {
+		if bearer, err := c.Explain(ctx, s.policy, s.bearerHash, 1); err != nil || !HasRecord(&bearer) {
+			return nil
+		}
+	}
+	return Usagef("policy %s counts this caller by the whole Authorization header, so the key alone would match no "+
+		"request; pass the scheme too, as in 'Bearer KEY'. If callers send none, use %s without --secret",
+		s.policy, s.hash)
 }
 
 // maxSecret bounds a key on standard input, in bytes.

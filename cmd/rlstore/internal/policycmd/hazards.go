@@ -58,7 +58,23 @@ func newRemotePolicy(ctx context.Context, c *client.Client, doc *api.Policy, for
 			return p.hasSpent(doc, key) || p.hasSpent(cmp.Or(policy.AnonymousPart(doc), doc), key)
 		},
 	}
+	p.Grants = func(visit func(*api.Grant) error) error {
+		list, err := c.AllCredits(ctx, doc.Name)
+		return visitListed(list.Grants, visit, err)
+	}
+	p.Usage = func(visit func(*api.Usage) error) error {
+		list, err := c.Usage(ctx, api.UsageQuery{Policy: doc.Name, Limit: api.MaxUsageRows})
+		return visitListed(list.Usage, visit, err)
+	}
 	return p
+}
+
+// visitListed passes on the result of a listing.
+func visitListed[T any](list []T, visit func(*T) error, err error) error {
+	for i := 0; i < len(list) && err == nil; i++ {
+		err = visit(&list[i])
+	}
+	return err
 }
 
 // findRefusals records what the node would refuse or reject in the steps of a plan.
