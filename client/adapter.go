@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"net/http"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
@@ -40,6 +41,15 @@ func (s adapterStore) Decide(ctx context.Context, _ adapter.Identity, requests [
 		}
 	}
 	return answers
+}
+
+// FindCheck implements [adapter.CheckFinder].
+func (s adapterStore) FindCheck(ctx context.Context, policy string) (*api.Check, error) {
+	req := newJSONRequest(http.MethodGet, "/v1/http-settings")
+	req.Query.Set("policy", policy)
+	req.ReadOnly = true
+	settings, err := sendAndDecode[api.HTTPSettings](ctx, s.c, req)
+	return settings.Check, err
 }
 
 // describeAsFull describes a policy's first limit as a node does under on_unavailable: open.

@@ -119,7 +119,20 @@ func (s *Server) health() raftnode.Health {
 func (s *Server) Ready() <-chan struct{} { return s.ready }
 
 // Store returns the node's entry point, for a service in the same process.
-func (s *Server) Store() adapter.Store { return s.limiter.Adapter() }
+func (s *Server) Store() adapter.Store { return localStore{s.limiter.Adapter(), s.node} }
+
+type localStore struct {
+	adapter.Store
+	node *raftnode.Node
+}
+
+// FindCheck implements [adapter.CheckFinder].
+func (s localStore) FindCheck(_ context.Context, policy string) (*api.Check, error) {
+	if p := s.node.CatalogView().Policy(policy); p != nil {
+		return p.Doc.Check, nil
+	}
+	return nil, api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", policy)
+}
 
 // HTTPURL returns the URL of the node's API.
 func (s *Server) HTTPURL() string { return s.cfg.HTTPAdvertise }

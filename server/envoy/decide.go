@@ -97,6 +97,9 @@ func (s *service) match(req *rls.RateLimitRequest) (descriptors []descriptor, er
 		if d.Match, err = root.Match(sent); err != nil {
 			return nil, err
 		}
+		if d.Rule != nil && d.Policy != "" {
+			s.hashSecret(d, sent.Entries)
+		}
 		d.hits, d.refund = int64(max(1, req.HitsAddend)), sent.IsNegativeHits
 		if sent.HitsAddend != nil {
 			d.hits = int64(min(sent.HitsAddend.Value, maxHits))
@@ -118,7 +121,7 @@ func (s *service) planChecks(descriptors []descriptor) (checks []*check) {
 		if d.Rule == nil {
 			continue
 		}
-		if d.Policy != "" {
+		if d.Policy != "" && d.failure == nil {
 			add(d, nil, d.Policy, d.BucketKey) // no prefix: overrides, usage and other callers know the key as it is
 		}
 		for _, l := range d.Limits {

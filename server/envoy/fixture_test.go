@@ -44,7 +44,8 @@ type fixture struct {
 	conn *grpc.ClientConn
 	stop func() // like a signal
 
-	refused atomic.Bool // the cluster says that it rejects the service
+	refused     atomic.Bool // the cluster says that it rejects the service
+	hidesChecks atomic.Bool // lookups of a policy's check fail
 
 	http, grpc, debug, metrics string // the addresses of the ports
 }
@@ -122,6 +123,13 @@ func (s patientStore) CheckAccess(ctx context.Context) error {
 		return adapter.ErrRefused
 	}
 	return s.Store.(adapter.AccessChecker).CheckAccess(ctx)
+}
+
+func (s patientStore) FindCheck(ctx context.Context, policy string) (*api.Check, error) {
+	if s.f.hidesChecks.Load() {
+		return nil, api.NewProblem(api.NoLeader, "no node answers")
+	}
+	return s.Store.(adapter.CheckFinder).FindCheck(context.WithoutCancel(ctx), policy)
 }
 
 func (s patientStore) Decide(ctx context.Context, who adapter.Identity, requests []adapter.Request) []adapter.Result {

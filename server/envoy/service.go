@@ -63,6 +63,7 @@ type service struct {
 	health        *health.Server
 	started       time.Time
 	denials       localdecide.Denials[adapter.Result]
+	checks        knownChecks
 	healthMu      sync.Mutex            // held in updateHealth
 	rejection     atomic.Pointer[error] // why a remote cluster rejects the service; nil if it doesn't
 	loadError     atomic.Pointer[error] // why the last rejected configuration was invalid
@@ -161,6 +162,7 @@ func (s *service) checkPolicies(ctx context.Context) {
 			if r.Policy == "" {
 				continue
 			}
+			_, _ = s.checkOf(r.Policy) // so that an outage finds it cached
 			if hasCode(s.probe(ctx, r.Policy), api.UnknownPolicy) {
 				s.Log.Warn("a rule names a policy that doesn't exist, so Envoy may allow what no other rule denies",
 					"rule", r.Path, "policy", r.Policy)

@@ -22,6 +22,12 @@ type Store interface {
 	Decide(ctx context.Context, who Identity, requests []Request) []Result
 }
 
+// CheckFinder is implemented by the stores of Envoy's service, which hashes keys like /v1/check.
+type CheckFinder interface {
+	// FindCheck returns a policy's check, or nil if it has none. It needs no leader.
+	FindCheck(ctx context.Context, policy string) (*api.Check, error)
+}
+
 // Identity is who sent a request.
 type Identity interface {
 	// Caller names it in shares and rankings.
