@@ -18,7 +18,7 @@ import (
 func TestOneVisitorsStreamsLeaveRoomForOthers(t *testing.T) {
 	t.Parallel()
 	const files = 300
-	e := startStore(t).startEdge(t, startApp(t, serveEverything), "ample", trustNginx)
+	e := startStore(t).startEdge(t, startApp(t, serveEverything), "ample", "--proxy-trust=127.0.0.0/8")
 	e.Kill()
 	e.command = append([]string{"sh", "-c", fmt.Sprintf(`ulimit -n %d && exec "$@"`, files), "sh"}, e.command...)
 	e.start(t)

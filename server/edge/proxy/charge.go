@@ -81,7 +81,7 @@ func (x *exchange) ask(ctx context.Context, policy, key string, isAnonymous bool
 		policy = api.Anonymous(policy)
 	}
 	if known := adapter.RemoteOf(x.store.Client).KnownPolicy(policy); known != nil {
-		hasPermits := func(l wire.Limit) bool { return wire.Algorithms[l.Algorithm].Permits }
+		hasPermits := func(l wire.Limit) bool { return l.Algorithm.CountsPermits() }
 		request.WantsPermit = slices.ContainsFunc(known.Limits, hasPermits)
 	}
 	c, err := request.Decide(ctx)
