@@ -108,6 +108,7 @@ func TestChangesThatCouldStopTheClusterAreRefused(t *testing.T) {
 	t.Run("shrink to one", testShrinkToOne)
 	t.Run("roll back with the defaults", testRollbackWithDefaults)
 	t.Run("enlarge the volumes", testEnlargeVolumes)
+	t.Run("add the guide's sidecar", testSidecarIsAccepted)
 }
 
 func testUpgrade(t *testing.T) {

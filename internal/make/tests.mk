@@ -130,7 +130,8 @@ provider: ## let workers in three languages share a strict provider
 outages: ## run the table of docs/outages.md through every way in
 	$(SDK_TEST) -run '^$(OUTAGE_TEST)$$' ./sdk
 
-DEPLOY_INPUTS = bin/rlstore deploy .github Makefile internal/make LICENSE httpapi/dashboard/static/lib
+DEPLOY_INPUTS = bin/rlstore deploy .github Makefile internal/make LICENSE httpapi/dashboard/static/lib \
+	Dockerfile docs/kubernetes.md
 .PHONY: deployment
 deployment: build ## test the Helm chart and the packages
 	export DEPLOY_INPUTS=$$(find $(DEPLOY_INPUTS) -type f | sort | xargs cksum | cksum) && cd deploy && $(NICE) $(TEST) .

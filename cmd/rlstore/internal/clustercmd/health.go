@@ -18,7 +18,7 @@ import (
 )
 
 func newHealth(a *cli.App) *cobra.Command {
-	var own bool
+	var own, outageOK bool
 	cmd := &cobra.Command{
 		Use:   "health",
 		Short: "Check whether a single node is ready, for example in a container's health check",
@@ -35,10 +35,15 @@ This also works if the node only serves HTTPS. On the same machine, you don't ne
 			if a.WantsJSON() {
 				a.WarnIfSet(cmd, "here, because the checks are plain text", "output")
 			}
-			return runHealth(a, own)
+			probe := "/readyz?verbose"
+			if outageOK {
+				probe += "&outage=ok"
+			}
+			return runHealth(a, probe, own)
 		},
 	}
 	cmd.Flags().BoolVar(&own, "own", false, "in the container image, check the container's own node or edge")
+	cmd.Flags().BoolVar(&outageOK, "outage-ok", false, "also pass during an outage, like /readyz?outage=ok")
 	return cmd
 }
 
@@ -58,7 +63,7 @@ func useOwnAddress(a *cli.App) bool {
 }
 
 // runHealth doesn't use package client, because that would retry until --timeout.
-func runHealth(a *cli.App, isOwn bool) error {
+func runHealth(a *cli.App, probe string, isOwn bool) error {
 	endpoint, err := url.Parse(strings.TrimSuffix(a.Endpoints[0], "/"))
 	if err != nil {
 		return cli.InvalidUsage(err)
@@ -71,11 +76,11 @@ func runHealth(a *cli.App, isOwn bool) error {
 	tlsConfig.InsecureSkipVerify = isOwn || tlsConfig.RootCAs == nil && clientip.IsLoopback(endpoint.Hostname())
 	transport := &http.Transport{TLSClientConfig: tlsConfig, DisableKeepAlives: true}
 	c := http.Client{Timeout: a.Timeout, Transport: transport}
-	resp, err := c.Get(endpoint.String() + "/readyz?verbose")
+	resp, err := c.Get(endpoint.String() + probe)
 	if err == nil && resp.StatusCode == http.StatusBadRequest && endpoint.Scheme == "http" {
 		resp.Body.Close() // the node only speaks HTTPS
 		endpoint.Scheme = "https"
-		resp, err = c.Get(endpoint.String() + "/readyz?verbose")
+		resp, err = c.Get(endpoint.String() + probe)
 	}
 	if err != nil {
 		return errors.Join(connerr.Classify(endpoint, err), a.LocalNodeAdvice())
