@@ -73,6 +73,17 @@ groups:
           summary: "Prometheus can't reach the edge {{ $labels.instance }}."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreedgedown
 
+      # The application's own 5xx responses are no failures of the edge, and a flood of denials must not hide any.
+      - alert: RlstoreProxyFails
+        expr: >-
+          sum by (job, namespace, instance) (rate(rlstore_proxy_responses_total{class="5xx", source="edge"}[2m]))
+          > 0.05 * sum by (job, namespace, instance) (rate(rlstore_proxy_responses_total{class!="4xx"}[2m]))
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The edge {{ $labels.instance }} fails more than 5% of its visitors' requests."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreproxyfails
+
       - alert: RlstoreNodeCutOff
         expr: >-
           min by (job, namespace, peer) (rlstore_peer_reachable) == 0

@@ -490,3 +490,22 @@ tests:
             exp_annotations:
               summary: The clock on n1 differs from the majority of nodes by more than 2 s.
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreclockwrong
+
+  # e1 loses its application during a flood. On e2, the application returns errors, and the edge fails 1% of requests.
+  - interval: 1m
+    input_series:
+      - {series: 'rlstore_proxy_responses_total{job="rlstore-edge",instance="e1",class="2xx",source="application"}', values: 0+100x30 3000x60}
+      - {series: 'rlstore_proxy_responses_total{job="rlstore-edge",instance="e1",class="4xx",source="edge"}', values: 0+100000x90}
+      - {series: 'rlstore_proxy_responses_total{job="rlstore-edge",instance="e1",class="5xx",source="edge"}', values: 0x15 50x14 50+100x60}
+      - {series: 'rlstore_proxy_responses_total{job="rlstore-edge",instance="e2",class="5xx",source="application"}', values: 0+100x90}
+      - {series: 'rlstore_proxy_responses_total{job="rlstore-edge",instance="e2",class="5xx",source="edge"}', values: 0+1x90}
+    alert_rule_test:
+      - {alertname: RlstoreProxyFails, eval_time: 17m}
+      - {alertname: RlstoreProxyFails, eval_time: 22m}
+      - alertname: RlstoreProxyFails
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: rlstore-edge, instance: e1}
+            exp_annotations:
+              summary: The edge e1 fails more than 5% of its visitors' requests.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreproxyfails
