@@ -140,7 +140,13 @@ func (b *budgets) Set(s string) error {
 	return cmp.Or(api.CheckKey(key), wire.CheckAlso(len(*b)))
 }
 
-func (b *budgets) String() string { return "" }
+func (b *budgets) String() string {
+	var texts []string
+	for _, budget := range *b {
+		texts = append(texts, budget.Policy+"="+budget.Key)
+	}
+	return strings.Join(texts, " ")
+}
 
 func (b *budgets) Type() string { return "stringArray" } // so that shells complete the flag again
 
