@@ -51,7 +51,7 @@ func TestAlertsAndDashboardUseMetricsThatExist(t *testing.T) {
 	exists := map[string]bool{}
 	for _, row := range TableRows(t, metricsPage, "Metric") {
 		name := row.Code(0)[0]
-		if row[1] == "histogram" {
+		if strings.HasPrefix(strings.ToLower(row[1]), "histogram") {
 			name += "_bucket"
 		}
 		exists[name] = true
