@@ -7,6 +7,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/internal/util/keyhash"
 	"github.com/rlstore/rlstore/server/config"
 )
 
@@ -20,6 +21,7 @@ func TestPagesActOnWhatTheVisitorMeant(t *testing.T) {
 		"customer":    checkACustomerIsFoundByItsTag,
 		"idle":        checkAnIdleCustomerHasAFormInEachPolicy,
 		"IPv6 caller": checkTheBanOfAnAddressStopsItsCaller,
+		"raw key":     checkTheRefusalOfARawKeyNamesItsHash,
 	} {
 		t.Run(name, func(t *testing.T) { check(t, &fixture{t, shared.Client, shared.nodes}) })
 	}
@@ -102,4 +104,13 @@ func checkTheBanOfAnAddressStopsItsCaller(t *testing.T, f *fixture) {
 	testutil.Equal(t, "the caller's take", f.allows("speed", caller), false)
 	f.follow(page, formOf(f.page(page), "lift").Encode())
 	testutil.Equal(t, "the caller's take after the ban", f.allows("speed", caller), true)
+}
+
+func checkTheRefusalOfARawKeyNamesItsHash(t *testing.T, f *fixture) {
+	f.put("hashed", `{check: {key: ["secret:X-Api-Key"]}, limits: [`+billedMonth+`]}`)
+	for _, form := range []string{"credit&id=a&amount=1", "ban&reason=leak", "reset&confirmed=true", "unblock"} {
+		_, body := f.send("POST /ui/key?policy=hashed&key=sk_x", "action="+form, "Cookie", f.login(rootToken))
+		wantInOrder(t, textOf(body), "use its hash, "+keyhash.Of("sk_x")+".")
+		wantWithout(t, textOf(body), "--secret")
+	}
 }
