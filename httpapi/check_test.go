@@ -15,8 +15,10 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/pipeline/adapter"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/util/keyhash"
+	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/limiter/guard"
 )
@@ -263,4 +265,30 @@ func TestAProxyThatHangsUpDuringACheckIsNotBilled(t *testing.T) {
 	})
 	wantResponse(t, node.serve(httptest.NewRequestWithContext(ctx, "GET", "/v1/check/quota", nil)), 499)
 	testutil.Equal(t, "the quota left", node.remaining("quota:anonymous", "192.0.2.1"), 100)
+}
+
+// lossyEntryPoint applies every batch, but loses every other answer, beginning with the first.
+type lossyEntryPoint struct {
+	EntryPoint
+	calls atomic.Int64
+}
+
+func (e *lossyEntryPoint) Do(ctx context.Context, who adapter.Identity, b *wire.Batch, o limiter.Options) ([]byte, error) {
+	reply, err := e.EntryPoint.Do(ctx, who, b, o)
+	if e.calls.Add(1)%2 == 1 {
+		return nil, api.NewProblem(api.OutcomeUnknown, "the answer was lost")
+	}
+	return reply, err
+}
+
+func TestACheckWithAnUnknownOutcomeIsRefundedOnce(t *testing.T) {
+	node := newTestNode(t)
+	node.addPolicies(`{name: paid, limits: [{algorithm: fixed_window, rate: 9, per: month, keep: 1}],
+  check: {key: [header:X-User]}}`)
+	wantResponse(t, node.get("/v1/check/paid", "X-User: ann"), http.StatusOK)
+	lossy := &lossyEntryPoint{EntryPoint: node.handler.entryPoint}
+	node.handler.entryPoint = lossy
+	wantResponse(t, node.get("/v1/check/paid", "X-User: ann"), http.StatusServiceUnavailable)
+	testutil.Eventually(t, "the take and its refund were each sent twice", func() bool { return lossy.calls.Load() == 4 })
+	wantResponse(t, node.get("/v1/usage?policy=paid"), http.StatusOK, `"used":1,`)
 }
