@@ -1,7 +1,6 @@
 package rlhttp
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
