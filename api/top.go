@@ -15,7 +15,8 @@ const TopWindow = 2 * time.Minute
 // MaxTop is the maximum number of keys, and of callers, in a response.
 const MaxTop = 1000
 
-// Top is the response to GET /v1/top. It lists the busiest keys and callers.
+// Top is the response to GET /v1/top. It lists the busiest keys and callers, without the takes that Go clients and
+// edges serve from memory.
 type Top struct {
 	By       string      `json:"by"`
 	WindowMS int64       `json:"window_ms"` // see [TopWindow]
@@ -41,7 +42,7 @@ type TopKey struct {
 }
 
 // TopCaller is one caller. If there are very many callers, its numbers can be too low, but never too
-// high. Takes that clients serve from memory are not counted.
+// high.
 type TopCaller struct {
 	Caller
 	TakesPerSecond float64 `json:"takes_per_second"` // average of the last one to two minutes

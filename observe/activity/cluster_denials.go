@@ -54,9 +54,9 @@ func (c *Cluster) Denials(ctx context.Context, filter api.DenialQuery, namespace
 		}
 	}
 	list.Incomplete = append(list.Incomplete, describe.DroppedDenials(list)...)
-	if set, ok := c.Recorder.policy(filter.Policy); ok && (set.Mode == wire.ModeLeased || isSoft(set)) {
+	if set, ok := c.Recorder.policy(filter.Policy); ok && (set.Mode != wire.ModeStrict || set.Promoted != nil) {
 		list.Incomplete = append(list.Incomplete,
-			"Go clients can deny takes of this policy from memory, and those denials are not recorded.")
+			"Go clients and edges can deny takes of this policy from memory, and those denials are not recorded.")
 	}
 	return list
 }

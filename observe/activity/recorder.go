@@ -179,7 +179,12 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte, be
 	if hasFailures {
 		r.service.addFailed(now, b.Session, failedTakes(b, encoded))
 	}
-	r.top.addCaller(r.elapsed(), caller, total)
+	elapsed := r.elapsed()
+	r.top.addCaller(elapsed, caller, total)
+	hasDeniedLease := total[denied] > 0 && b.Has(wire.Lease)
+	if hasDeniedLease || slices.ContainsFunc(reply.Sets, isFromMemory) {
+		r.addTopKeys(b, encoded, r.top.sample(&r.top.fromMemory, elapsed, b.N), countsOnReceiver)
+	}
 	switch {
 	case total[denied] == 0 || r.denials == nil:
 	case r.denials.CanInspect(wire.CallerID(caller), b.N):
@@ -227,9 +232,7 @@ func (r *Recorder) Rejected(caller api.Caller) {
 // limits of b.Policies.
 func (r *Recorder) Committed(b *wire.Batch, sets []*policy.Set, reply []byte) {
 	now := r.elapsed()
-	if weight := r.top.sample(now, b.N); weight > 0 {
-		r.addTopKeys(b, reply, weight)
-	}
+	r.addTopKeys(b, reply, r.top.sample(&r.top.committed, now, b.N), countsOnLeader)
 	r.soft.observe(now, b, sets, reply)
 }
 
@@ -257,26 +260,6 @@ func (r *Recorder) ForgetPolicy(policy string) {
 	for _, name := range []string{policy, api.Anonymous(policy)} {
 		r.decisions.DeletePartialMatch(prometheus.Labels{"policy": name})
 		r.soft.forget(name)
-	}
-}
-
-// addTopKeys counts the takes, reservations and permits of b.
-func (r *Recorder) addTopKeys(b *wire.Batch, reply []byte, weight uint64) {
-	decoder := decoders.Get().(*wire.Decoder)
-	defer decoders.Put(decoder)
-	blamed, i := blame(nil), -1
-	for res := range decoder.Results(b, reply) {
-		if i++; !isNewDecision(&res.Result) || blamed.aborts(b, reply, i, &res.Result) {
-			continue
-		}
-		d := api.TopKey{Policy: displayName(res.LimitSet.Policy), Key: res.Op.Key}
-		if res.Status == wire.StatusDenied || res.Shadowed {
-			d.Denied = 1
-		}
-		if d.Denied == 0 || res.ShadowedBy(res.LimitSet) >= 0 {
-			d.Taken = uint64(res.Op.Costs.Of(res.LimitSet.UsageLimit().Name, res.Op.Cost))
-		}
-		r.top.addKey(d, weight)
 	}
 }
 

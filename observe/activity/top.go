@@ -12,23 +12,40 @@ import (
 )
 
 const (
-	// topBudget is about how many operations a node counts each second, which takes a few
+	// topBudget is about how many operations a sampler lets through each second. Counting them takes a few
 	// milliseconds. If there are more, it counts only one in 2, 4, 8… batches.
 	topBudget = 8192
 	topPeriod = api.TopWindow / 2 // the counts cover the current period and the one before
 )
 
-// top finds the keys with the most tokens taken and the most denials, in the shards that this node leads.
-// It also finds this node's busiest callers.
+// top finds the keys with the most tokens taken and the most denials, in the shards that this node leads and in the
+// takes that it decides from memory. It also finds this node's busiest callers.
 type top struct {
 	mu sync.Mutex // guards the rest
 
-	oneIn      uint32        // one in this many batches is counted
-	ops        uint64        // since adjustedAt
-	adjustedAt time.Duration // when oneIn was last set
+	// The samplers are separate so that one hot key in memory doesn't turn the counts of strict policies into estimates.
+	committed, fromMemory sampler
 
 	current, previous period
 	periodStart       time.Duration // when the current period began
+}
+
+// sampler keeps the number of counted operations within topBudget.
+type sampler struct {
+	oneIn      uint32        // one in this many batches is counted
+	ops        uint64        // since adjustedAt
+	adjustedAt time.Duration // when oneIn was last set
+}
+
+// adjust adapts oneIn to the load, once a second.
+func (s *sampler) adjust(now time.Duration) {
+	if passed := now - s.adjustedAt; passed >= time.Second {
+		perSecond := s.ops * uint64(time.Second) / uint64(passed)
+		*s = sampler{oneIn: 1, adjustedAt: now}
+		for perSecond/uint64(s.oneIn) > topBudget {
+			s.oneIn *= 2
+		}
+	}
 }
 
 // period holds the counts of one topPeriod.
@@ -41,7 +58,8 @@ type period struct {
 func (p *period) addKey(policy, key string, n counts) {
 	p.buckets.add(policy, key, n)
 	if network, ok := providerNetwork(key); ok {
-		p.networks.add(policy, network.String(), n)
+		var text [len("255.255.0.0/16")]byte // String would allocate for every take
+		p.networks.add(policy, string(network.AppendTo(text[:0])), n)
 	}
 }
 
@@ -59,18 +77,19 @@ func providerNetwork(key string) (_ netip.Prefix, ok bool) {
 }
 
 // newTop returns an empty top. Its methods take the time since the node started.
-func newTop() *top { return &top{oneIn: 1} }
+func newTop() *top { return &top{committed: sampler{oneIn: 1}, fromMemory: sampler{oneIn: 1}} }
 
-// sample notes a batch of ops operations. It returns the weight of its decisions, or 0 if they are skipped.
-func (t *top) sample(now time.Duration, ops int) (weight uint64) {
+// sample notes a batch of ops operations in one of t's samplers. It returns the weight of the batch's decisions, or 0
+// if they are skipped.
+func (t *top) sample(s *sampler, now time.Duration, ops int) (weight uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.advance(now)
-	t.ops += uint64(ops)
-	if rand.Uint32N(t.oneIn) != 0 {
+	s.ops += uint64(ops)
+	if rand.Uint32N(s.oneIn) != 0 {
 		return 0
 	}
-	return uint64(t.oneIn)
+	return uint64(s.oneIn)
 }
 
 // addKey counts a decision, and retains none of its strings.
@@ -99,28 +118,22 @@ func (t *top) addCaller(now time.Duration, c api.Caller, n counts) {
 	t.current.callers.add(sketchKey{c.Token, c.Address}, n)
 }
 
-// advance drops the periods that have become too old. Once a second, it also adapts oneIn to the load.
+// advance drops the periods that have become too old, and adapts the samplers to the load.
 func (t *top) advance(now time.Duration) {
 	periods := (now - t.periodStart) / topPeriod
 	for range min(periods, 2) {
 		t.current, t.previous = period{}, t.current
 	}
 	t.periodStart += periods * topPeriod
-
-	if passed := now - t.adjustedAt; passed >= time.Second {
-		perSecond := t.ops * uint64(time.Second) / uint64(passed)
-		t.oneIn, t.ops, t.adjustedAt = 1, 0, now
-		for perSecond/uint64(t.oneIn) > topBudget {
-			t.oneIn *= 2
-		}
-	}
+	t.committed.adjust(now)
+	t.fromMemory.adjust(now)
 }
 
 // TopPart is one node's counts.
 type TopPart struct {
 	OneIn   uint32          `json:"one_in"`
 	Floor   uint64          `json:"floor"`   // upper bound for the count of any key that is not in Keys
-	Keys    []api.TopKey    `json:"keys"`    // of the shards that the node leads
+	Keys    []api.TopKey    `json:"keys"`    // that the node or its shards have decided
 	Callers []api.TopCaller `json:"callers"` // of the requests that the node received
 
 	// Others are the further keys that are highest by the other count. Another node may rank them: a follower that repeats
@@ -136,7 +149,7 @@ func (t *top) read(now time.Duration, by string, match func(policy string) bool)
 	t.advance(now)
 	covered := min(topPeriod+now-t.periodStart, max(now, time.Second)) // less if the node has just started
 	previous, current := t.previous.readCallers(covered), t.current.readCallers(covered)
-	current.OneIn = t.oneIn
+	current.OneIn = max(t.committed.oneIn, t.fromMemory.oneIn)
 	sketches := slices.Concat(t.previous.buckets.all, t.current.buckets.all)
 	networks := slices.Concat(t.previous.networks.all, t.current.networks.all)
 	t.mu.Unlock()

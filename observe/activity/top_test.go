@@ -91,8 +91,11 @@ func TestTopSamplesUnderLoad(t *testing.T) {
 	}
 	runOneSecond()
 	runOneSecond() // from here on it samples
-	if got := top.oneIn; got != 16 {
+	if got := top.committed.oneIn; got != 16 {
 		t.Fatalf("one in %d batches is counted, want one in 16", got)
+	}
+	if got := top.sample(&top.fromMemory, now, 1); got != 1 {
+		t.Errorf("a take from memory has the weight %d, want 1, because it has a budget of its own", got)
 	}
 	for range 5 {
 		runOneSecond()
@@ -104,13 +107,13 @@ func TestTopSamplesUnderLoad(t *testing.T) {
 	}
 	now += time.Minute
 	top.addKeys(now, len(batch), slices.Values(batch))
-	if got := top.oneIn; got != 1 {
+	if got := top.committed.oneIn; got != 1 {
 		t.Errorf("after a quiet minute one in %d batches is counted, want all", got)
 	}
 }
 
 func (t *top) addKeys(now time.Duration, ops int, decisions iter.Seq[api.TopKey]) {
-	if weight := t.sample(now, ops); weight > 0 {
+	if weight := t.sample(&t.committed, now, ops); weight > 0 {
 		for d := range decisions {
 			t.addKey(d, weight)
 		}
