@@ -68,6 +68,9 @@ type Traffic struct {
 
 	Gaps TrafficGaps `json:"gaps,omitzero"` // needs ?gaps=true
 
+	// Totals has each policy's takes in the last hour. It requires ?include=totals.
+	Totals map[string]uint64 `json:"totals,omitzero"`
+
 	// The remaining fields require ?include=latency. They describe the whole cluster, so they are absent for one policy
 	// or namespace.
 	Latency           []*Latency `json:"latency,omitzero"` // one per point; nil if it has no takes

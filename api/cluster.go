@@ -64,7 +64,7 @@ type Cluster struct {
 
 	// Redacted is true if the access token is limited to namespaces or has the take role. Such a token sees only what a
 	// client needs to find the leaders: the ids and HTTP addresses of the nodes, whether they are reachable, the
-	// leaders, the slot map and Moving.
+	// leaders, the slot map and Moving. With the read role, it also sees Enforcement.
 	Redacted bool `json:"redacted,omitempty"`
 }
 

@@ -23,19 +23,22 @@ const defaultDenials = 100
 func (h *Handler) getTraffic(w http.ResponseWriter, r *request) error {
 	q := &r.query
 	policy := q.policy(r)
-	wantsLatency := q.choice("include", "latency") != ""
+	include := q.choice("include", "latency", "totals")
 	wantsGaps := q.flag("gaps", false)
 	if q.err != nil {
 		return q.err
 	}
 	var traffic api.Traffic
-	if wantsLatency && policy == "" && r.SeesAll() {
+	if include == "latency" && policy == "" && r.SeesAll() {
 		traffic = h.Activity.TrafficWithLatency(r.Context())
 	} else {
 		traffic = h.Activity.Traffic(r.Context(), policy, r.Namespaces())
 	}
 	if !wantsGaps { // generated clients reject unknown fields
 		traffic.Gaps = api.TrafficGaps{}
+	}
+	if include != "totals" {
+		traffic.Totals = nil
 	}
 	return respondOK(w, traffic)
 }

@@ -110,9 +110,13 @@ func (h *Handler) getCluster(w http.ResponseWriter, r *request) error {
 	if cluster.Shards == nil {
 		cluster.Shards = []api.ShardStatus{}
 	}
-	if !r.SeesAll() || !r.HasRole(api.RoleRead) {
+	switch enforcement := cluster.Enforcement; {
+	case !r.HasRole(api.RoleRead):
 		cluster = routingInfo(&cluster)
-	} else {
+	case !r.SeesAll():
+		cluster = routingInfo(&cluster)
+		cluster.Enforcement = enforcement // it applies to every namespace, and explain reports it too
+	default:
 		cluster.DeletedPolicies = h.deletedPolicies()
 	}
 	return respondOK(w, cluster)

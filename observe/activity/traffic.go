@@ -39,13 +39,16 @@ func (r *ring) sum(last, n int64) (c api.Counts) {
 	return c
 }
 
-// addTo adds the counts of step first+i to points[i]. It runs for every policy on each refresh of the dashboard.
-func (r *ring) addTo(points []api.Counts, first int64) {
+// addTo adds the counts of step first+i to points[i], and returns how many takes it has added. It runs for every policy
+// on each refresh of the dashboard.
+func (r *ring) addTo(points []api.Counts, first int64) (takes uint64) {
 	for _, p := range r[:] {
 		if i := p.step - uint32(first); i < uint32(len(points)) { // earlier steps wrap around
 			points[i].Add(api.Counts{Takes: uint64(p.takes), Denied: uint64(p.denied), Shadowed: uint64(p.shadowed)})
+			takes += uint64(p.takes)
 		}
 	}
+	return takes
 }
 
 // add counts takes of a policy, or of its anonymous part.
@@ -92,7 +95,7 @@ func (t *Traffic) Read(now time.Time, match func(policy string) bool) api.Traffi
 		}
 		t.mu.Lock() // briefly, because takes need it
 		now, hourAgo := r.sum(step-1, stepsPerMinute), r.sum(step-1-stepsPerHour, stepsPerMinute)
-		r.addTo(out.Points, step-stepsPerHour)
+		out.Totals[name] = r.addTo(out.Points, step-stepsPerHour)
 		t.mu.Unlock()
 		out.Policies[name] = api.PolicyTraffic{Now: now, HourAgo: hourAgo}
 	}
@@ -111,6 +114,7 @@ func mergeTraffic(parts iter.Seq[api.Traffic]) api.Traffic {
 			p.Now.Add(out.Policies[name].Now)
 			p.HourAgo.Add(out.Policies[name].HourAgo)
 			out.Policies[name] = p
+			out.Totals[name] += part.Totals[name]
 		}
 	}
 	return out
@@ -131,5 +135,7 @@ func dropIdleStart(t *api.Traffic) {
 }
 
 func emptyTraffic() api.Traffic {
-	return api.Traffic{Points: make([]api.Counts, stepsPerHour), Policies: map[string]api.PolicyTraffic{}}
+	return api.Traffic{
+		Points: make([]api.Counts, stepsPerHour), Policies: map[string]api.PolicyTraffic{}, Totals: map[string]uint64{},
+	}
 }

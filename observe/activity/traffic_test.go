@@ -23,6 +23,9 @@ func TestTrafficComparesWithAnHourAgo(t *testing.T) {
 	if got.Policies["api"] != want {
 		t.Errorf("got %+v, want %+v", got.Policies["api"], want)
 	}
+	if total := got.Totals["api"]; total != 2*3600*10 {
+		t.Errorf("the total is %d, want an hour's takes of both nodes", total)
+	}
 	if last, want := got.Points[stepsPerHour-1], (api.Counts{Takes: 100, Denied: 10}); last != want {
 		t.Errorf("the last point is %+v, want %+v", last, want)
 	}
