@@ -90,6 +90,9 @@ func (d *dashboard) page(name string, load func(*pageRequest) (any, error)) http
 		}
 		err := d.authorize(req)
 		if err == nil {
+			err = req.loadStatus() // every page says whether limits are enforced
+		}
+		if err == nil {
 			req.Data, err = load(req)
 		}
 		to, redirected := req.Data.(redirect)

@@ -105,6 +105,19 @@ func TestLoginGivesReadersASecureCookieAndStaysOnTheSite(t *testing.T) {
 	}
 }
 
+// The requests have no local address, like those to a node in a container, which doesn't listen on loopback.
+func TestPagesRefuseDNSRebindingLikeTheAPI(t *testing.T) {
+	node := dashboardOver(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "{}") }))
+	for host, isRefused := range map[string]bool{"other-site.example:8101": true, "n1:8101": false, "192.0.2.1": false} {
+		for _, page := range append(pages, "/ui/usage.csv?policy=api", "/ui/customer?tag=acme") {
+			w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "http://"+host+page, nil)
+			r.Header.Set("User-Agent", "Mozilla/5.0 (X11; Linux x86_64)")
+			node.ServeHTTP(w, r)
+			testutil.Equal(t, "the refusal of "+host+page, w.Code == http.StatusForbidden, isRefused)
+		}
+	}
+}
+
 func TestShortenedKeysAppearNowhere(t *testing.T) {
 	f := newFixture(t, 1, config.Config{UIKeyLength: 3})
 	_, err := f.PutOverride(t.Context(), "shop/api", someOverride, client.Force())

@@ -3,12 +3,14 @@ package dashboard
 import (
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 )
+
+// catalogTimeout is how long a list of denials waits for the catalog, which needs a majority while the denials don't.
+const catalogTimeout = 2 * time.Second
 
 // denialTable is a list of denials with the limits of their policies, because denials don't name their units.
 type denialTable struct {
@@ -16,25 +18,6 @@ type denialTable struct {
 	limits map[string][]api.Limit // by the name of a policy or its anonymous part
 	KeyTag string                 // of the one key that was searched, or ""
 	edits  []string               // by index in Denials; see [overrides.EditsSince]
-}
-
-func denialsPage(req *pageRequest) (any, error) {
-	query := req.filledIn("key", "tag", "policy")
-	for _, name := range []string{"since", "until"} {
-		if minute := req.FormValue(name); minute != "" {
-			query.Set(name, minute+":00Z") // the form's times have no seconds or zone
-		}
-	}
-	var t denialTable
-	err := t.load(req, query)
-	if slices.ContainsFunc(t.Incomplete, func(gap string) bool { return strings.Contains(gap, "could not be read") }) {
-		req.noteOutage()
-	}
-	if err == nil && len(t.Denials) == 0 && req.CallerKey("key") != "" {
-		return req.pageOfCaller("key"), nil
-	}
-	t.loadPolicies(req)
-	return t, err
 }
 
 // load searches the denials.
@@ -48,10 +31,10 @@ func (t *denialTable) loadRecent(req *pageRequest, filter, value string) error {
 	return t.load(req, url.Values{filter: {value}, "since": {"168h"}, "limit": {"20"}})
 }
 
-// loadPolicies reads the policies of the denials, and their histories. That needs a majority and the denials don't, so
-// it gives up soon. The amounts then show as plain numbers.
+// loadPolicies reads the policies of the denials, and their histories. If it times out, the amounts show as plain
+// numbers.
 func (t *denialTable) loadPolicies(req *pageRequest) {
-	req, cancel := req.within(2 * time.Second)
+	req, cancel := req.within(catalogTimeout)
 	defer cancel()
 	t.limits = map[string][]api.Limit{}
 	editsSince := overrides.EditsSince(func(policy string) (history api.RevisionList, err error) {

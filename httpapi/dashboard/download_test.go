@@ -23,6 +23,10 @@ func TestADownloadIsStreamedAndFailsIfTheListingBreaksOff(t *testing.T) {
 	const firstRows = "key,limit_name,used,limit,window_start,window_end\nuser:42,daily,3,3,,\n"
 	received := make(chan struct{})
 	failingAPI := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/v1/cluster" {
+			io.WriteString(w, "{}")
+			return
+		}
 		io.WriteString(w, firstRows)
 		http.NewResponseController(w).Flush()
 		select {

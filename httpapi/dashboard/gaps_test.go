@@ -41,7 +41,8 @@ func steadyTraffic() api.Traffic {
 // dashboardWith returns a dashboard whose API has only this traffic and its policy.
 func dashboardWith(traffic api.Traffic) http.Handler {
 	return dashboardOf(map[string]any{
-		"/v1/traffic": traffic, "/v1/policies": api.PolicyList{Policies: []api.Policy{{Name: "api"}}},
+		"/v1/traffic":  traffic,
+		"/v1/policies": api.PolicyList{Policies: []api.Policy{{Name: "api", Mode: api.ModeStrict}}},
 	})
 }
 

@@ -63,8 +63,13 @@ func (s clusterStatus) RuleOf(p api.Policy) *fallback {
 	return failOpen
 }
 
+// EnforcementOf returns the enforcement that is in effect for p.
+func (s clusterStatus) EnforcementOf(p api.Policy) string {
+	return policy.MoreLenient(p.Enforcement, s.Enforcement)
+}
+
 func (s clusterStatus) enforces(p api.Policy) bool {
-	return policy.MoreLenient(p.Enforcement, s.Enforcement) == api.EnforcementEnforce
+	return s.EnforcementOf(p) == api.EnforcementEnforce
 }
 
 // isTimed reports whether on_unavailable_for ends the rule of p. It doesn't apply to soft buckets.
@@ -100,7 +105,7 @@ func (s clusterStatus) InAnyOutage(p api.Policy) string {
 
 // FallbackOf returns what p does right now, or nil if the outage doesn't affect it.
 func (s clusterStatus) FallbackOf(p api.Policy) *fallback {
-	if len(s.Stopped) == 0 || policy.MoreLenient(p.Enforcement, s.Enforcement) == api.EnforcementOff {
+	if len(s.Stopped) == 0 || s.EnforcementOf(p) == api.EnforcementOff {
 		return nil
 	}
 	hasOneShard := len(p.Pool) > 0 && p.Anonymous == nil // a pool keeps all keys in the slot of the policy's name

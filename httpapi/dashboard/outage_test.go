@@ -98,7 +98,7 @@ func TestPagesSayWhatRealTakesDoInAnOutage(t *testing.T) {
 		for path, pattern := range map[string]string{
 			"/ui/":                 `%s: [^.]*%s\b`,
 			"/ui/policies/" + name: `%s: %s\b`,
-			"/ui/policies":         `%[2]s (shadow )?\w+ %[1]s`,
+			"/ui/policies":         `%[2]s (shadow, not enforced )?\w+ %[1]s`,
 		} {
 			page := text(path)
 			if want == "" || !regexp.MustCompile(fmt.Sprintf(pattern, want, name)).MatchString(page) {
@@ -175,14 +175,12 @@ func TestOnlyAffectedPoliciesHaveAFallback(t *testing.T) {
 func TestARedactedStatusIsEnoughToShowAnOutage(t *testing.T) {
 	for _, leaderless := range [][]uint32{nil, {1}} {
 		c := clusterWithout(leaderless...)
-		c.Redacted, c.Enforcement = true, ""
+		c.Redacted = true
 		for i := range c.Shards {
 			c.Shards[i].Members = nil
 		}
 		page := textOf(pageOf(t, "/ui/policies/api", c, openPolicy("api")))
-		for _, text := range []string{"Failing open: api", "as can the cluster-wide enforcement"} {
-			testutil.Equal(t, text+" in "+page, strings.Contains(page, text), leaderless != nil)
-		}
+		testutil.Equal(t, "a notice in "+page, strings.Contains(page, "Failing open: api"), leaderless != nil)
 	}
 }
 
@@ -193,6 +191,36 @@ func TestTheOutageNoticeNamesTheBusiestOfManyPolicies(t *testing.T) {
 	}
 	page := textOf(pageOf(t, "/ui/", clusterWithout(1), append(policies, openPolicy("api"))...))
 	testutil.Contains(t, "the overview", page, "Failing open: api, a000, ", "a008 and 991 more.")
+}
+
+func TestPoliciesThatHadTrafficStayFirstWhileTheirTakesFail(t *testing.T) {
+	responses := map[string]any{"/v1/cluster": clusterWithout(1, 2)}
+	var policies []api.Policy
+	for i := range 250 {
+		p := api.Policy{Name: fmt.Sprintf("p%03d", i), OnUnavailable: api.FailClosed}
+		policies = append(policies, p)
+		responses["/v1/policies/"+p.Name] = p
+	}
+	traffic := steadyTraffic()
+	traffic.Policies = map[string]api.PolicyTraffic{"p001": {}, "p100": {}, "p249": {}}
+	pages := dashboardOver(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		response := responses[r.URL.Path]
+		switch query := r.URL.Query(); {
+		case query.Get("include") == "totals":
+			response = api.Traffic{Totals: map[string]uint64{"p001": 0, "p100": 5, "p249": 9000}}
+		case r.URL.Path == "/v1/traffic":
+			response = traffic
+		case r.URL.Path == "/v1/policies" && query.Has("limit"):
+			response = api.PolicyList{Policies: policies[:20], After: "p019", Total: 250}
+		case r.URL.Path == "/v1/policies":
+			response = api.PolicyList{Policies: policies}
+		}
+		json.NewEncoder(w).Encode(response)
+	}))
+	w := httptest.NewRecorder()
+	pages.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "http://localhost/ui/", nil))
+	wantInOrder(t, textOf(w.Body.String()),
+		"Failing closed: p249, p100, p000, p001", "Busiest policies", "p249", "p100", "p000")
 }
 
 func TestAShardWithoutALeaderIsNotInPlace(t *testing.T) {

@@ -21,15 +21,20 @@ const maxRows = 10
 func overviewPage(req *pageRequest) (any, error) {
 	var data struct {
 		Health    *health.Report
-		Top       api.Top
+		Denied    api.Top
 		Taken     api.Top
 		Table     policyTable
 		Charts    trafficCharts
 		Fallbacks []fallbackGroup
 	}
 	err := cmp.Or(
-		req.loadStatus(), data.Charts.load(req, "include=latency"), req.get("/v1/top", &data.Top),
-		req.get(fmt.Sprintf("/v1/top?by=taken&n=%d", maxRows), &data.Taken))
+		data.Charts.load(req, "include=latency"),
+		req.getTop(api.TopDenied, "", &data.Denied), req.getTop(api.TopTaken, "", &data.Taken))
+	if err == nil && len(req.Status.Stopped) > 0 { // see [traffic.busierFirst]
+		var hour api.Traffic
+		err = req.get("/v1/traffic?include=totals", &hour)
+		data.Charts.Totals = hour.Totals
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -49,8 +54,12 @@ func overviewPage(req *pageRequest) (any, error) {
 		sortByTraffic(all.Policies, data.Charts.traffic)
 		data.Fallbacks = req.Status.group(all.Policies...)
 	}
-	data.Top.Keys = data.Top.Keys[:min(maxRows, len(data.Top.Keys))]
 	return data, nil
+}
+
+// getTop gets the top keys of a policy, or of all policies if the name is "".
+func (req *pageRequest) getTop(by, policy string, top *api.Top) error {
+	return req.get(fmt.Sprintf("/v1/top?by=%s&n=%d%s", by, maxRows, policyFilter(policy)), top)
 }
 
 // beforeBans is the cursor that skips all overrides of a policy, and starts with its bans.
@@ -63,7 +72,8 @@ func policyPage(req *pageRequest) (any, error) {
 		Overrides api.OverrideList
 		Bans      api.OverrideList
 		History   api.RevisionList
-		Top       api.Top
+		Denied    api.Top
+		Taken     api.Top
 		Fallbacks []fallbackGroup
 	}
 	name := req.PathValue("name")
@@ -73,8 +83,8 @@ func policyPage(req *pageRequest) (any, error) {
 		req.get("/v1/policies/"+name+"/overrides?limit=20&after="+url.QueryEscape(beforeBans), &data.Bans),
 		req.get("/v1/policies/"+name+"/revisions?include=kinds", &data.History),
 		data.Charts.load(req, "policy="+url.QueryEscape(name)),
-		req.get(fmt.Sprintf("/v1/top?by=taken&n=%d&policy=%s", maxRows, url.QueryEscape(name)), &data.Top),
-		req.loadStatus(),
+		req.getTop(api.TopDenied, name, &data.Denied),
+		req.getTop(api.TopTaken, name, &data.Taken),
 	)
 	req.Status.measureOutage(data.Charts.traffic)
 	data.Fallbacks = req.Status.group(data.Policy)
@@ -95,7 +105,7 @@ func clusterPage(req *pageRequest) (any, error) {
 	}
 	c := &req.Status.Cluster
 	stream, err := req.send(http.MethodGet, "/v1/events?follow=false", nil)
-	if err := cmp.Or(err, req.loadStatus()); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	data := struct {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
-	"strings"
 
 	"github.com/rlstore/rlstore/api"
 )
@@ -23,7 +22,7 @@ type policyTable struct {
 	Status  clusterStatus
 }
 
-// loadBusiest lists the policies with the most takes in the last minute, and fills up with others by name.
+// loadBusiest lists the policies with the most takes, and fills up with others by name.
 func (t *policyTable) loadBusiest(req *pageRequest) error {
 	if err := req.listPolicies(fmt.Sprint("limit=", overviewPolicies), &t.PolicyList); err != nil {
 		return err
@@ -45,45 +44,45 @@ func (t *policyTable) loadBusiest(req *pageRequest) error {
 	return nil
 }
 
+// MayMissTakes reports whether a policy may have takes that no node sees, because its mode serves them from memory.
+func (t policyTable) MayMissTakes() bool {
+	isPartial := t.After != ""
+	return isPartial || slices.ContainsFunc(t.Policies, func(p api.Policy) bool { return p.Mode != api.ModeStrict })
+}
+
 func sortByTraffic(policies []api.Policy, t traffic) {
-	rankOf := func(p api.Policy) rank { return rank{p.Name, t.Policies[p.Name].Now.Takes} }
-	slices.SortFunc(policies, func(a, b api.Policy) int { return busierFirst(rankOf(a), rankOf(b)) })
+	slices.SortFunc(policies, func(a, b api.Policy) int { return t.busierFirst(a.Name, b.Name) })
 }
 
-type rank struct {
-	name  string
-	takes uint64 // in the last minute
+// busierFirst compares two policies by their takes in the last minute. Failed takes aren't counted, so in an outage,
+// only the totals tell a busy policy that fails closed from an idle one.
+func (t traffic) busierFirst(a, b string) int {
+	return cmp.Or(
+		cmp.Compare(t.Policies[b].Now.Takes, t.Policies[a].Now.Takes),
+		cmp.Compare(t.Totals[b], t.Totals[a]),
+		cmp.Compare(a, b))
 }
 
-func busierFirst(a, b rank) int {
-	return cmp.Or(cmp.Compare(b.takes, a.takes), cmp.Compare(a.name, b.name))
-}
-
-// busiest returns the names of up to n policies that had takes in the last minute.
+// busiest returns the names of up to n policies that had takes.
 func busiest(t traffic, n int) (names []string) {
-	var active []rank
 	for name, p := range t.Policies {
-		if p.Now.Takes > 0 {
-			active = append(active, rank{name, p.Now.Takes})
+		if p.Now.Takes > 0 || t.Totals[name] > 0 {
+			names = append(names, name)
 		}
 	}
-	slices.SortFunc(active, busierFirst)
-	for _, r := range active[:min(n, len(active))] {
-		names = append(names, r.name)
-	}
-	return names
+	slices.SortFunc(names, t.busierFirst)
+	return names[:min(n, len(names))]
 }
 
 // policiesPage searches all policies by name.
 func policiesPage(req *pageRequest) (any, error) {
 	query := url.Values{
-		"contains": {strings.ToLower(strings.TrimSpace(req.FormValue("contains")))}, // names are in lower case
+		"contains": {req.pastedName("contains")},
 		"after":    {req.FormValue("after")},
 		"limit":    {fmt.Sprint(policiesPerPage)},
 	}
 	var t policyTable
-	err := cmp.Or(
-		req.listPolicies(query.Encode(), &t.PolicyList), req.get("/v1/traffic?gaps=true", &t.Traffic), req.loadStatus())
+	err := cmp.Or(req.listPolicies(query.Encode(), &t.PolicyList), req.get("/v1/traffic?gaps=true", &t.Traffic))
 	req.Status.measureOutage(t.Traffic)
 	t.Status = req.Status
 	return t, err

@@ -38,7 +38,7 @@ func TestManyPoliciesAreRankedSearchedAndPaged(t *testing.T) {
 		testutil.Must(t, err)
 	}
 	cookie := f.login(rootToken)
-	policyLink := regexp.MustCompile(`<td><a href="/ui/policies/(.*?)"`)
+	policyLink := regexp.MustCompile(`<td class="lead"><a href="/ui/policies/(.*?)"`)
 	load := func(page string) (names []string, body string) {
 		_, body = f.send("GET "+page, "", "Cookie", cookie)
 		for _, link := range policyLink.FindAllStringSubmatch(body, -1) {

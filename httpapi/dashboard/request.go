@@ -15,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/security/access"
+	"github.com/rlstore/rlstore/limiter/guard"
 )
 
 // pageRequest is one request for a page. Templates read its exported fields.
@@ -24,13 +25,14 @@ type pageRequest struct {
 	Token   *api.Token // nil while auth is off
 	Data    any
 	Problem *api.Problem
-	Status  clusterStatus // only on the pages that load it
+	Status  clusterStatus // empty until the visitor is authorized
 
 	PoliciesMayBeOld bool // the page lists policies that the catalog's leader hasn't confirmed
 
 	api         http.Handler
 	searchUsage SearchUsage
 	secret      string
+	identity    guard.Identity
 	response    http.ResponseWriter
 	rejected    form
 	route       string       // Page, before an error or a question has replaced it
@@ -46,9 +48,10 @@ func (req *pageRequest) CanWrite() bool {
 // SeesCluster reports whether the visitor may see the state of the nodes.
 func (req *pageRequest) SeesCluster() bool { return req.Token == nil || len(req.Token.Namespaces) == 0 }
 
-// authorize sets req.Token, or returns why the visitor can't use the dashboard.
+// authorize sets req.identity and req.Token, or returns why the visitor can't use the dashboard.
 func (d *dashboard) authorize(req *pageRequest) error {
 	identity, err := d.guard.Check(req.apiRequest(), api.RoleRead, access.Namespaced)
+	req.identity = identity
 	if d.guard.AuthEnabled() {
 		req.Token = identity.Token
 	}
@@ -60,6 +63,7 @@ func (req *pageRequest) apiRequest() *http.Request {
 	r := req.WithContext(req.Context()) // a shallow copy
 	r.Header = http.Header{
 		"Content-Type": {api.MediaJSON}, "Origin": req.Header["Origin"], "Sec-Fetch-Site": {"same-origin"},
+		"User-Agent": req.Header["User-Agent"], // the check for DNS rebinding needs it to recognize a browser's reads
 	}
 	if req.secret != "" {
 		r.Header.Set("Authorization", "Bearer "+req.secret)

@@ -3,13 +3,10 @@
 package dashboard_test
 
 import (
-	"encoding/base64"
 	"flag"
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -104,10 +101,7 @@ func TestScreenshots(t *testing.T) {
 			b.awaitText("Cancel")
 			b.resize(s.width, 420)
 		}
-		screenshot := b.devTools("Page.captureScreenshot", object{}).(object)
-		png, err := base64.StdEncoding.DecodeString(screenshot["data"].(string))
-		testutil.Must(t, err)
-		testutil.Must(t, os.WriteFile(filepath.Join(*screenshots, s.name+".png"), png, 0o644))
+		b.saveScreenshot(s.name)
 	}
 }
 

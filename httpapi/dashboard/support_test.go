@@ -136,7 +136,7 @@ func checkKeysAreFoundByAPartOfTheirName(t *testing.T, f *fixture) {
 	testutil.Must(t, err)
 	f.take("search/quick", "{hooli}gavin", 1)
 
-	row := regexp.MustCompile(`>([^<]*)</a></bdi><td>([^<]*)<td class="wide muted">(.*?)(?:<tr>|\n)`)
+	row := regexp.MustCompile(`>([^<]*)</a></bdi><td class="name">([^<]*)<td class="wide muted">(.*?)(?:<tr>|\n)`)
 	found := func(path string, parts ...string) (rows string) {
 		for _, m := range row.FindAllStringSubmatch(strings.ReplaceAll(f.page(path, parts...), "<tr>", "\n"), -1) {
 			rows += fmt.Sprintf("%s in %s (%s); ", m[1], m[2], m[3])

@@ -157,7 +157,8 @@ matchMedia("(prefers-color-scheme: dark)").addEventListener("change", draw);
 addEventListener("htmx:beforeRequest", e => document.hidden && e.preventDefault());
 
 // A refresh waits while the visitor fills in a form. It also waits for a selection, unless the status has changed.
-const statusOf = live => [...live.querySelectorAll(".health:not(#stale) h1, .notice, .tag")].map(e => e.textContent).join();
+const statusMarks = ".health:not(#stale) h1, .notice, .tag, small.denying";
+const statusOf = live => [...live.querySelectorAll(statusMarks)].map(e => e.textContent).join();
 function mustWait(live, next) {
   const isEditing = live.querySelector("details[open], input:focus:not([hx-preserve])");
   return !!isEditing || !!String(getSelection()) && statusOf(live) === statusOf(next);

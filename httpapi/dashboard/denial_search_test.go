@@ -1,0 +1,56 @@
+package dashboard_test
+
+import (
+	"regexp"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/server/config"
+)
+
+func TestTheDenialFilterFindsTheLikelyResult(t *testing.T) {
+	f := newFixture(t, 1, config.Config{})
+	for _, key := range []string{"{acme}k1", "spaced "} {
+		f.take("shop/api", key, 3)
+		f.take("shop/api", key, 1)
+	}
+	testutil.Must(t, f.DeletePolicy(t.Context(), "bank/api"))
+	for query, key := range map[string]string{
+		"policy=Shop/API": "user:42", "policy=+shop/api+": "user:42", "policy=bank/api": "secret:7",
+		"tag={acme}": "{acme}k1", "tag=+{acme}*": "{acme}k1", "key=spaced+": "spaced",
+		"until=" + time.Now().UTC().Format("2006-01-02T15:04"): "user:42",
+	} {
+		wantInOrder(t, textOf(f.page("/ui/denials?"+query)), "Reason", key, "daily had")
+	}
+	f.leadsTo("GET /ui/denials?key=user:42+", "", "<b>daily</b> had")
+	f.leadsTo("GET /ui/denials?tag=+acme", "", "{acme}k1")
+	f.page("/ui/denials?policy=inline", "No denials found")
+	f.page("/ui/denials?policy=shop/api:anonymous", "No denials found")
+}
+
+func TestTheDenialFilterShowsAMistakeBesideItsField(t *testing.T) {
+	f := newFixture(t, 1, config.Config{})
+	cookie := f.login(f.token(api.RoleRead, "shop"))
+	mistake := regexp.MustCompile(`name="(\w+)" value="[^"]+"[^>]*></label><p class="notice bad error"[^>]*>([^<]*)`)
+	for _, tt := range []struct{ query, field, text string }{
+		{"policy=shop/apu", "policy", "There is no policy"},
+		{"policy=shop/a+b", "policy", "Invalid policy name"},
+		{"policy=bank/api", "policy", "namespaces"},
+		{"tag=acme*", "tag", "must not contain"},
+		{"since=yesterday", "since", "Enter a time"},
+		{"since=2999-01-01T00:00", "since", "in the future"},
+		{"since=2020-01-02T00:00&until=2020-01-01T00:00", "until", "ends before it starts"},
+	} {
+		resp, page := f.send("GET /ui/denials?"+tt.query, "", "Cookie", cookie)
+		testutil.Between(t, "the status for "+tt.query, resp.StatusCode, 400, 404)
+		found := mistake.FindStringSubmatch(page)
+		if found == nil {
+			t.Fatalf("%s: no field has an error:\n%s", tt.query, page)
+		}
+		testutil.Equal(t, "the field for "+tt.query, found[1], tt.field)
+		testutil.Contains(t, tt.query, found[2], tt.text)
+		wantWithout(t, page, "No denials found")
+	}
+}
