@@ -36,6 +36,7 @@ func TestThePythonTutorialWorksAsWritten(t *testing.T) {
 	t.Parallel()
 	// With the versions of our other tests, a new release of a framework can't break this one.
 	pins := regexp.MustCompile(`[\w-]+==[^"]+`).FindAllString(testutil.ReadFile(t, "python/pyproject.toml"), -1)
+	pins = append(pins, "httpx2==2.18.5")
 	followTutorial(t, "python", fmt.Sprintf(`python3() { %q "$@"; }
 export PIP_CONSTRAINT=$scratch/pins PIP_COMPILE=false
 cat >"$PIP_CONSTRAINT" <<END
