@@ -36,12 +36,18 @@ func TestThePythonTutorialWorksAsWritten(t *testing.T) {
 	t.Parallel()
 	// With the versions of our other tests, a new release of a framework can't break this one.
 	pins := regexp.MustCompile(`[\w-]+==[^"]+`).FindAllString(testutil.ReadFile(t, "python/pyproject.toml"), -1)
-	pins = append(pins, "httpx2==2.18.5")
+	pins = append(pins, "httpx2==2.14.0", "httpcore2==2.14.0")
 	followTutorial(t, "python", fmt.Sprintf(`python3() { %q "$@"; }
 export PIP_CONSTRAINT=$scratch/pins PIP_COMPILE=false
 cat >"$PIP_CONSTRAINT" <<END
 %s
 END`, needPython(t, "venv", "ensurepip"), strings.Join(pins, "\n")))
+}
+
+func TestTheEdgeTutorialWorksAsWritten(t *testing.T) {
+	t.Parallel()
+	testutil.NeedProgram(t, "python3")
+	followTutorial(t, "edge", "")
 }
 
 // tutorialShell publishes the checkout, with its uncommitted changes, in a new repository. The commit leaves out what
