@@ -117,3 +117,12 @@ func TestDenialQueriesAcceptOnlyABareTag(t *testing.T) {
 		wantResponse(t, node.get("/v1/denials?tag="+tag), 400)
 	}
 }
+
+func TestTrafficHasTotalsOnlyOnRequest(t *testing.T) {
+	node := newTestNode(t)
+	node.post("/v1/take", `{"policy":"two","key":"k"}`)
+	for query, want := range map[string]bool{"": false, "?include=latency": false, "?include=totals": true} {
+		_, has := decodeInto[api.Traffic](t, node.get("/v1/traffic"+query)).Totals["two"]
+		testutil.Equal(t, "a total in the response to "+query, has, want)
+	}
+}

@@ -52,7 +52,7 @@ func TestClientsSeeOnlyWhereTheLeadersAre(t *testing.T) {
 					Version: "secret", Warnings: []string{"secret"}, Problem: "secret",
 				}},
 				Shards:  []api.ShardStatus{{Leader: &n1, Term: 2, Members: []api.MemberStatus{{ID: "secret"}}}},
-				Waiting: []api.MemberRequest{{ID: "secret"}}, Enforcement: "secret",
+				Waiting: []api.MemberRequest{{ID: "secret"}}, Enforcement: api.EnforcementShadow,
 			}
 		}
 	})
@@ -60,12 +60,13 @@ func TestClientsSeeOnlyWhereTheLeadersAre(t *testing.T) {
 		"root": rootAuth, "read": node.createToken("reader", api.RoleRead),
 		"take": node.createToken("taker", api.RoleTake), "tenant": node.createToken("tenant", api.RoleAdmin, "team"),
 	} {
-		secrets := 7
+		secrets := 6
 		if who == "take" || who == "tenant" {
 			secrets = 0
 		}
 		r := node.get("/v1/cluster", token)
 		wantFields(t, r, 200, `{"nodes":[{"http":"http://n1"}],"shards":[{"leader":"n1","term":2}]}`)
 		testutil.Equal(t, "secrets shown to "+who, strings.Count(r.body, "secret"), secrets)
+		testutil.Equal(t, "the enforcement shown to "+who, strings.Contains(r.body, `"shadow"`), who != "take")
 	}
 }
