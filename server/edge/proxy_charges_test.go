@@ -64,11 +64,14 @@ func testAPermitLastsAsLongAsItsResponse(t *testing.T, h home) {
 		} else if r.URL.Path == "/stream" {
 			http.NewResponseController(w).Flush()
 			<-r.Context().Done()
+		} else {
+			w.Header().Set("Content-Length", "20000") // more than the edge buffers
+			w.Write(make([]byte, 20000))
 		}
 	})
 	p.want(t, "GET /once", 200)
 	h.mustPut(t, "slots", "limits: [{name: year, rate: 1000, per: 8760h}, {name: open, algorithm: concurrency, max: 1}]")
-	for range 3 { // neither a response nor a later denial keeps the permit
+	for range 20 { // neither a response nor a later denial keeps the permit
 		p.want(t, "GET /", 200)
 		testutil.Contains(t, "the denial", p.send(t, "GET /once").header.Get("RateLimit-Policy"), "open", "year")
 	}
@@ -83,6 +86,28 @@ func testAPermitLastsAsLongAsItsResponse(t *testing.T, h home) {
 		p.api.await(t, "GET /metrics", "rlstore_proxy_open_requests 0\n")
 		testutil.Eventually(t, "the permit is free", func() bool { return p.send(t, "GET /").status == 200 })
 	}
+}
+
+func testAHangUpFreesNoPermitWhileTheApplicationWorks(t *testing.T, h home) {
+	h.mustPut(t, "workers", "limits: [{algorithm: concurrency, max: 1}]")
+	steps := make(chan string)
+	p := startProxied(t, h.url, proxy.Config{Policies: []string{"workers"}}, func(_ http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/export" {
+			steps <- "began"
+			<-r.Context().Done()
+			steps <- "noticed the hang-up"
+			steps <- "finished"
+		}
+	})
+	conn := dial(t, p.addr, "GET /export HTTP/1.1\r\nHost: h\r\n\r\n")
+	<-steps
+	conn.Close()
+	<-steps
+	for range 3 {
+		p.want(t, "GET /", 429)
+	}
+	<-steps
+	testutil.Eventually(t, "the permit is free", func() bool { return p.send(t, "GET /").status == 200 })
 }
 
 func testListedStatusesAreRefunded(t *testing.T, h home) {
@@ -102,7 +127,9 @@ func testListedStatusesAreRefunded(t *testing.T, h home) {
 
 func testOurOwn502IsNotBilled(t *testing.T, h home) {
 	h.mustPut(t, "crashing", billedByUser)
-	p := startProxied(t, h.url, proxy.Config{Policies: []string{"crashing"}}, respondAsAsked)
+	h.mustPut(t, "guard", "limits: [{name: guard, rate: 100, per: 8760h}, {name: open, algorithm: concurrency, max: 9}]")
+	c := proxy.Config{Policies: []string{"guard,crashing"}, Refund: []string{"guard=401"}}
+	p := startProxied(t, h.url, c, respondAsAsked)
 	p.want(t, "POST /crash body", 502)
 	testutil.Equal(t, "the bill for a crash", h.bill(t, "crashing"), 0)
 	p.want(t, "POST /502 body", 502)
@@ -110,6 +137,8 @@ func testOurOwn502IsNotBilled(t *testing.T, h home) {
 	broken := sendRaw(t, p.addr, "POST /crash HTTP/1.1", "Host: h", "Transfer-Encoding: chunked", "", "no chunk")
 	testutil.Equal(t, "a broken upload", broken.status, 400)
 	testutil.Equal(t, "the bill after a broken upload", h.bill(t, "crashing"), 2)
+	testutil.Contains(t, "a policy without a bill", p.send(t, "GET /200").header.Get("RateLimit"), `"guard";r=96`)
+	p.api.want(t, "GET /metrics", 200, `rlstore_decisions_total{policy="guard",result="allowed",source="store"} 4`)
 }
 
 func testAPreflightSkipsBilledPolicies(t *testing.T, h home) {

@@ -84,12 +84,42 @@ func testNoPostGoesToAConnectionThatMayClose(t *testing.T, h home) {
 func testPostsAloneEarnThePool(t *testing.T, h home) {
 	h.mustPut(t, "posts", "limits: [{rate: 1000000, per: 1s}]")
 	var connections sync.Map
+	var keptAlive atomic.Int64
 	p := startProxied(t, h.url, proxy.Config{Policies: []string{"posts"}}, func(w http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
 		_, isReused := connections.LoadOrStore(r.RemoteAddr, true)
+		if !isReused && !r.Close {
+			keptAlive.Add(1)
+		}
 		fmt.Fprint(w, "reused: ", isReused)
 	})
 	p.await(t, "POST / order", "reused: true")
+	testutil.Between(t, "connections that were left idle", keptAlive.Load(), 2, 5) // a probe, and the pool's first
+}
+
+// Django under uWSGI sends a body after HEAD, and a streamed one may come late.
+func testTheBodyOfAHeadAnswersNoOtherRequest(t *testing.T, h home) {
+	const response = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n"
+	p := startProxied(t, h.url, startRawApp(t, func(conn net.Conn, requests *bufio.Reader) {
+		r, err := http.ReadRequest(requests)
+		io.WriteString(conn, response)
+		if err == nil && r.Method == http.MethodGet {
+			io.WriteString(conn, "yours")
+		} else if _, err := requests.ReadByte(); err == nil {
+			io.WriteString(conn, response+"Ann's")
+		}
+	}), nil)
+	p.want(t, "HEAD /", 200)
+	p.want(t, "GET /", 200, "yours")
+}
+
+func testABrokenResponseKeepsItsStatus(t *testing.T, h home) {
+	p := startProxied(t, h.url, startRawApp(t, func(conn net.Conn, requests *bufio.Reader) {
+		http.ReadRequest(requests)
+		io.WriteString(conn, "HTTP/1.1 200 OK\r\nContent-Length: 50\r\n\r\npart")
+	}), nil)
+	text, _ := io.ReadAll(dial(t, p.addr, "GET / HTTP/1.1\r\nHost: h\r\n\r\n"))
+	testutil.Contains(t, "the response", string(text), "200 OK", "\r\n\r\npart")
 }
 
 func testInterimResponsesReachOnlyThoseWhoKnowThem(t *testing.T, h home) {

@@ -94,17 +94,20 @@ func TestTheReverseProxy(t *testing.T) {
 
 		"needs no store for an exemption": testAnExemptRequestNeedsNoStoreOrAddress,
 		"holds permits":                   testAPermitLastsAsLongAsItsResponse,
+		"keeps a permit after a hang-up":  testAHangUpFreesNoPermitWhileTheApplicationWorks,
 		"refunds by status":               testListedStatusesAreRefunded,
 		"bills no 502 of its own":         testOurOwn502IsNotBilled,
 		"bills no preflight":              testAPreflightSkipsBilledPolicies,
 		"bills no late answer":            testALateAnswerIsRefunded,
 		"counts and logs responses":       testResponsesAreCountedAndLogged,
 
-		"shares no connection's login":  testALoggedInConnectionIsNeverShared,
-		"loses no POST":                 testNoPostGoesToAConnectionThatMayClose,
-		"reuses connections for POSTs":  testPostsAloneEarnThePool,
-		"filters interim responses":     testInterimResponsesReachOnlyThoseWhoKnowThem,
-		"keeps what a signature covers": testUnusualHeadersPass,
+		"shares no connection's login":    testALoggedInConnectionIsNeverShared,
+		"loses no POST":                   testNoPostGoesToAConnectionThatMayClose,
+		"reuses connections for POSTs":    testPostsAloneEarnThePool,
+		"ignores the body of a HEAD":      testTheBodyOfAHeadAnswersNoOtherRequest,
+		"sends a broken response's start": testABrokenResponseKeepsItsStatus,
+		"filters interim responses":       testInterimResponsesReachOnlyThoseWhoKnowThem,
+		"keeps what a signature covers":   testUnusualHeadersPass,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -146,7 +149,8 @@ func testRequestsPassUnchanged(t *testing.T, h home) {
 		got := sendRaw(t, p.addr, line+" HTTP/1.1", "Host: Shop.example:81", "X_Other: 1", "Cookie: a", "Cookie: b")
 		want := "app: " + line + "\r\nHost: Shop.example:81\r\nCookie: a\r\nCookie: b\r\n" +
 			"X-Forwarded-For: 127.0.0.1\r\nX-Real-Ip: 127.0.0.1\r\nX_other: 1\r\n"
-		testutil.Equal(t, "what the application got", got.body, want)
+		body := strings.Replace(got.body, "Connection: close\r\n", "", 1) // unless the connection is pooled
+		testutil.Equal(t, "what the application got", body, want)
 	}
 }
 

@@ -50,7 +50,7 @@ func (x *exchange) writeAccessLog() {
 			line.Key = c.Decision.Key
 		}
 		if !c.Decision.Allowed {
-			line.DeniedBy = c.policy
+			line.DeniedBy = c.policy.Name
 		}
 	}
 	_ = json.NewEncoder(x.accessLog).Encode(line) // the log's queue counts lost lines

@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"errors"
+	"io"
 	"slices"
 	"strings"
 
@@ -17,8 +18,16 @@ import (
 // A charge is what one policy has decided about an exchange.
 type charge struct {
 	*middleware.Charge
-	policy      string
+	policy      httpapi.CheckedPolicy
 	isAnonymous bool
+}
+
+// abort is for a request that the application won't answer. Policies that bill nobody still count the attempt, because
+// they protect against floods and against requests that crash the application.
+func (c charge) abort(ctx context.Context) {
+	if c.policy.IsBilled || c.Decision.Receipt != "" {
+		c.Abort(ctx)
+	}
 }
 
 // charge implements [httpapi.Check.Charge] with the code of the Go middleware.
@@ -41,18 +50,22 @@ func (x *exchange) charge(p httpapi.CheckedPolicy) (httpapi.Charge, error) {
 		return httpapi.Charge{}, err
 	}
 	ctx := context.WithoutCancel(x.r.Context()) // the check itself handles a hang-up
-	c, err := x.ask(ctx, p.Name, key, isAnonymous)
+	decided, err := x.ask(ctx, p.Name, key, isAnonymous)
 	if err != nil {
 		problem := adapter.RemoteOf(x.store.Client).AsProblem(err)
 		x.store.Recorder.FailedWith(problem.Code)
 		return httpapi.Charge{}, problem
 	}
-	x.charges = append(x.charges, charge{c, p.Name, isAnonymous})
-	d := &c.Decision
-	x.store.Recorder.Decided(d.Policy, d.Source, d.Allowed, d.Shadowed)
+	c, d := charge{decided, p, isAnonymous}, &decided.Decision
+	x.charges = append(x.charges, c)
+	label := p.Name
+	if known := adapter.RemoteOf(x.store.Client).KnownPolicy(d.Policy); known != nil {
+		label = known.Policy // has a suffix only if the policy has an anonymous section
+	}
+	x.store.Recorder.Decided(label, d.Source, d.Allowed, d.Shadowed)
 	result := httpapi.Charge{
 		Allowed: d.Allowed, Limits: middleware.HeaderLimits(d), Revision: d.PolicyRevision,
-		Abort: func() { c.Abort(ctx) },
+		Abort: func() { c.abort(ctx) },
 	}
 	if !d.Allowed {
 		result.RetryAfter = middleware.RetryAfter(d)
@@ -73,8 +86,7 @@ func keyHeadersOf(rule api.Check) (names []string) {
 // has just changed or the key has an override.
 func (x *exchange) ask(ctx context.Context, policy, key string, isAnonymous bool) (*middleware.Charge, error) {
 	request := middleware.Request{
-		Taker: x.store.Client, Policy: policy, Key: key, Cost: 1,
-		Refundable: x.refunds[policy] != nil, Outage: &x.outage, OnError: x.reportError,
+		Taker: x.store.Client, Policy: policy, Key: key, Cost: 1, Outage: &x.outage, OnError: x.reportError,
 	}
 	if isAnonymous {
 		request.Options = []client.TakeOption{client.Anonymous()}
@@ -98,17 +110,37 @@ func (p *proxy) reportError(err error) {
 	}
 }
 
-// abortCharges is for a request that the application hasn't answered.
+func (x *exchange) holdsPermit() bool { return slices.ContainsFunc(x.charges, charge.HasPermit) }
+
 func (x *exchange) abortCharges() {
 	for _, c := range x.charges {
-		c.Abort(x.r.Context())
+		c.abort(x.r.Context())
 	}
 }
 
-// settleCharges applies --proxy-refund and releases the permits. If the visitor hung up before the application
+// settleCharges applies --proxy-refund and releases the permits, once. If the visitor hung up before the application
 // responded, there is no status, so hanging up earns no refund.
 func (x *exchange) settleCharges() {
-	for _, c := range x.charges {
-		c.Settle(x.r.Context(), x.source == fromApplication && x.refunds.cover(c.policy, x.status))
+	if x.isSettled {
+		return
 	}
+	x.isSettled = true
+	for _, c := range x.charges {
+		c.Settle(x.r.Context(), x.source == fromApplication && x.refunds.cover(c.policy.Name, x.status))
+	}
+}
+
+// settlingBody settles the charges before the last bytes of a response are sent, so that the visitor's next request
+// finds the permit free.
+type settlingBody struct {
+	io.ReadCloser
+	x *exchange
+}
+
+func (b settlingBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if err == io.EOF {
+		b.x.settleCharges()
+	}
+	return n, err
 }

@@ -56,7 +56,7 @@ func TestAnInvalidFlagIsRefusedWithItsName(t *testing.T) {
 		{"--proxy-cors-origin", func(c *Config) { c.CORSOrigin = "https://example.com/" }},
 		{"--proxy-cors-origin", func(c *Config) { c.CORSOrigin = "https://*.example.com" }},
 	} {
-		config := Config{Addr: ":8080", To: "http://127.0.0.1:3000", Policies: []string{"site,shop/web"}}
+		config := Config{Addr: ":8080", To: "http://127.0.0.1:3000", Policies: []string{"site, shop/web"}}
 		c.edit(&config)
 		testutil.Contains(t, fmt.Sprint(config), fmt.Sprint(config.Validate("127.0.0.1:8201", "")), c.want)
 	}

@@ -42,6 +42,6 @@ func (e exemption) covers(r *http.Request) bool {
 	}
 	// With the mount /static, the application would read /static/login as /login.
 	parent := strings.LastIndexByte(strings.TrimSuffix(e.path, "/"), '/')
-	hidesPath := func(mount string) bool { return len(strings.TrimSuffix(mount, "/")) > max(parent, 0) }
-	return !slices.ContainsFunc(valuesOf(r.Header, mountHeaders), hidesPath)
+	hidesPath := func(m mount) bool { return len(strings.TrimSuffix(unescape(m.removed), "/")) > max(parent, 0) }
+	return !slices.ContainsFunc(mountsOf(r), hidesPath)
 }

@@ -40,7 +40,14 @@ func (x *exchange) forward() {
 		r.Body = x.upload
 	}
 	x.forwardedAt = time.Now()
+	isCutOff := true
+	defer func() {
+		if isCutOff && x.source == fromApplication { // without the headers, nginx would send the request again
+			_ = http.NewResponseController(x.w).Flush()
+		}
+	}()
 	x.forwarder.ServeHTTP(x.w, r)
+	isCutOff = false
 }
 
 // rewrite restores what [httputil.ReverseProxy] would remove or encode differently.
@@ -84,6 +91,10 @@ func (x *exchange) accept(res *http.Response) error {
 	}
 	x.record(res.StatusCode, fromApplication)
 	x.addHeaders(res)
+	if res.StatusCode != http.StatusSwitchingProtocols {
+		x.closeIfNeeded()
+		res.Body = settlingBody{res.Body, x}
+	}
 	return nil
 }
 
@@ -106,9 +117,6 @@ func (x *exchange) addHeaders(res *http.Response) {
 	isEventStream := strings.HasPrefix(res.Header.Get("Content-Type"), "text/event-stream")
 	if isEventStream && x.visitor.viaProxy && res.Header["X-Accel-Buffering"] == nil {
 		h.Set("X-Accel-Buffering", "no") // lets nginx buffer everything else
-	}
-	if res.StatusCode != http.StatusSwitchingProtocols {
-		x.closeIfNeeded()
 	}
 }
 

@@ -69,6 +69,7 @@ type exchange struct {
 
 	forwardedAt time.Time
 	wasSent     bool // whether the transport has tried to deliver the request
+	isSettled   bool
 
 	status int    // 0 until there is a response
 	source string // of the response

@@ -113,7 +113,7 @@ func parseRoute(method, text string) (r route, err error) {
 }
 
 func parsePolicies(list string) ([]string, error) {
-	names, err := httpapi.CheckedPolicies(list)
+	names, err := httpapi.CheckedPolicies(strings.ReplaceAll(list, ", ", ","))
 	for _, name := range names {
 		if err := policy.CheckName(name); err != nil {
 			return nil, err

@@ -46,7 +46,7 @@ func TestNoSpellingOfAMethodAvoidsARoute(t *testing.T) {
 		"site,login": {
 			"POST /login", "post /login/", "PUT /login X-HTTP-Method-Override:post", "GET /login X_Method_Override:POST",
 			"POST /x/login SCRIPT_NAME:/x", "POST /xlogin SCRIPT_NAME:/x", "POST /x/login X-Script-Name:/x/",
-			"POST /%41/login SCRIPT_NAME:/%41", "POST /%41/login SCRIPT_NAME:/A",
+			"POST /%41/login SCRIPT_NAME:/%41", "POST /%41/login SCRIPT_NAME:/A", "POST /a/x/login SCRIPT_NAME:/x",
 		},
 		"site,export": {"GET /export", "HEAD /export", "POST /export X-HTTP-Method:GET"},
 		"site,delete": {"DELETE /users/1", "POST /users/1?a=b&_method=delete", "POST /users/1?%5Fmethod=%44ELETE"},
@@ -78,7 +78,7 @@ func TestAnExemptionCoversOnlyWhatItPlainlyNames(t *testing.T) {
 		"": {
 			"GET /healthz", "GET /healthz?full=1", "GET /", "GET /static/", "HEAD /static/a/b.js?v=1",
 			"GET /static/%5Bid%5D/a%20b.js", "GET /static/.vite/a..js", "GET /caf%C3%A9/menu",
-			"GET /app/assets/a.js SCRIPT_NAME:/app",
+			"GET /app/assets/app.js SCRIPT_NAME:/app", "GET /static/app.js X-Script-Name:/app",
 		},
 		"big": {"GET /static/big.zip"},
 		"site": {
@@ -87,7 +87,7 @@ func TestAnExemptionCoversOnlyWhatItPlainlyNames(t *testing.T) {
 			"GET /static/%252e%252e/login", "GET /static%2Fa", "GET /%73tatic/a", `GET /static/..\login`,
 			"GET /static/..%5Clogin", "GET /static/a;b", "GET /static/%c0%ae%c0%ae/login", "GET /static/a#b",
 			"GET /healthz X-HTTP-Method-Override:DELETE", "GET /static/login SCRIPT_NAME:/static",
-			"GET /app/assets/login SCRIPT_NAME:/app/assets",
+			"GET /app/assets/login SCRIPT_NAME:/app/assets", "GET /static/x/login SCRIPT_NAME:/x",
 		},
 	})
 }

@@ -70,10 +70,10 @@ func Serve(ctx context.Context, l net.Listener, c Config, store Store, r prometh
 	if err != nil {
 		return err
 	}
-	pool, errorLog := newPool(s.network, s.address), slog.NewLogLogger(logger.Handler(), slog.LevelWarn)
-	defer pool.CloseIdleConnections()
+	transport, errorLog := newTransport(s.network, s.address), slog.NewLogLogger(logger.Handler(), slog.LevelWarn)
+	defer transport.pool.CloseIdleConnections()
 	p := &proxy{
-		settings: s, store: store, forwarder: newForwarder(&transport{pool: pool}, errorLog),
+		settings: s, store: store, forwarder: newForwarder(transport, errorLog),
 		shares: fairshare.NewBudget(fairshare.MaxVisitorConns()), stopping: ctx, log: logger,
 	}
 	p.metrics = newMetrics(r, &p.open)

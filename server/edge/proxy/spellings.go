@@ -11,6 +11,8 @@ import (
 
 // Applications differ in how they read a request's path and method. This file finds all the readings.
 
+const scriptName = "Script_name"
+
 var (
 	// ambiguous matches what servers resolve in different ways: empty and dot segments, whitespace around a segment,
 	// backslashes, path parameters, control characters, and the start of a query or fragment.
@@ -18,7 +20,7 @@ var (
 	escape    = regexp.MustCompile(`%[[:xdigit:]]{2}`)
 
 	// mountHeaders name a prefix that Gunicorn and some WSGI middleware remove from the path.
-	mountHeaders = []string{"Script_name", "X-Script-Name"}
+	mountHeaders = []string{scriptName, "X-Script-Name"}
 	// methodHeaders replace the method in many frameworks.
 	methodHeaders = []string{"X-Http-Method-Override", "X-Http-Method", "X-Method-Override"}
 )
@@ -31,16 +33,28 @@ type possiblePath struct {
 }
 
 func possiblePaths(r *http.Request) []possiblePath {
-	raw := rawPath(r)
-	paths := []possiblePath{readPath(raw)}
-	for _, mount := range valuesOf(r.Header, mountHeaders) {
-		for _, path := range []string{raw, r.URL.Path} { // some compare after decoding
-			if rest, ok := strings.CutPrefix(path, mount); ok {
-				paths = append(paths, readPath("/"+strings.TrimPrefix(rest, "/")))
+	paths := []possiblePath{readPath(rawPath(r))}
+	for _, m := range mountsOf(r) {
+		paths = append(paths, readPath("/"+strings.TrimPrefix(m.rest, "/")))
+	}
+	return paths
+}
+
+// A mount splits a path into what the application removes, and what it routes by.
+type mount struct{ removed, rest string }
+
+func mountsOf(r *http.Request) (mounts []mount) {
+	for _, name := range mountHeaders {
+		for _, prefix := range valuesOf(r.Header, []string{name}) {
+			for _, path := range []string{rawPath(r), r.URL.Path} { // some compare after decoding
+				before, rest, found := strings.Cut(path, prefix)
+				if found && (before == "" || name == scriptName) { // Gunicorn 20 looks for it anywhere
+					mounts = append(mounts, mount{before + prefix, rest})
+				}
 			}
 		}
 	}
-	return paths
+	return mounts
 }
 
 // readPath decodes a path twice, as a second proxy might.
