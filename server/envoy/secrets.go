@@ -40,59 +40,54 @@ func (s *service) hashSecret(d *descriptor, entries []*common.RateLimitDescripto
 }
 
 const (
-	refreshCheckAfter = time.Second
-	lookupTimeout     = time.Second
-	// After a quiet spell, a call waits briefly for the refresh, because its key may have become a secret.
-	staleAfter, staleWait = 3 * time.Second, 200 * time.Millisecond
+	// refreshChecksEvery bounds how long keys stay raw after their policy has gained a secret source.
+	refreshChecksEvery = time.Second
+	lookupTimeout      = time.Second
 )
 
-// knownChecks caches the check of each policy. In an outage, the last one stays in use.
+// knownChecks caches the check of each policy, so that only its first call waits. In an outage, the last one stays.
 type knownChecks struct {
-	byPolicy sync.Map // of knownCheck
+	byPolicy sync.Map // of *api.Check, which is nil if the policy has none
 	lookups  singleflight.Group
-}
-
-type knownCheck struct {
-	check   *api.Check // nil if the policy has none
-	askedAt time.Time
 }
 
 // checkOf returns a policy's check, or nil if it has none.
 func (s *service) checkOf(name string) (*api.Check, error) {
-	finder, canFind := s.store.(adapter.CheckFinder)
-	if _, isAnonymous := api.CutAnonymous(name); isAnonymous || !canFind {
-		return nil, nil
+	if cached, isKnown := s.checks.byPolicy.Load(name); isKnown {
+		return cached.(*api.Check), nil
 	}
-	cached, isKnown := s.checks.byPolicy.Load(name)
-	last, _ := cached.(knownCheck)
-	age := time.Since(last.askedAt)
-	if age < refreshCheckAfter {
-		return last.check, nil
+	found := <-s.lookUpCheck(name)
+	return found.Val.(*api.Check), found.Err
+}
+
+// refreshChecks looks up the policies of all rules in the background.
+func (s *service) refreshChecks(context.Context) {
+	config := s.config.Load()
+	if config == nil {
+		return
 	}
-	done := s.checks.lookups.DoChan(name, func() (any, error) {
-		ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
-		defer cancel()
-		check, err := finder.FindCheck(ctx, name)
-		if err != nil && !isKnown {
-			return nil, err
-		} else if err != nil {
-			check = last.check
+	isAsked := map[string]bool{"": true} // rules with inline limits have no policy
+	for _, r := range config.Rules() {
+		if !isAsked[r.Policy] {
+			isAsked[r.Policy] = true
+			s.lookUpCheck(r.Policy)
 		}
-		s.checks.byPolicy.Store(name, knownCheck{check, time.Now()})
-		return check, nil
+	}
+}
+
+func (s *service) lookUpCheck(name string) <-chan singleflight.Result {
+	return s.checks.lookups.DoChan(name, func() (any, error) {
+		var check *api.Check
+		var err error
+		finder, canFind := s.store.(adapter.CheckFinder)
+		if _, isAnonymous := api.CutAnonymous(name); canFind && !isAnonymous {
+			ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
+			defer cancel()
+			check, err = finder.FindCheck(ctx, name)
+		}
+		if err == nil {
+			s.checks.byPolicy.Store(name, check)
+		}
+		return check, err
 	})
-	if age < staleAfter {
-		return last.check, nil
-	}
-	var giveUp <-chan time.Time
-	if isKnown {
-		giveUp = time.After(staleWait)
-	}
-	select {
-	case res := <-done:
-		check, _ := res.Val.(*api.Check)
-		return check, res.Err
-	case <-giveUp:
-		return last.check, nil
-	}
 }

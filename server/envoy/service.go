@@ -123,6 +123,7 @@ func Run(ctx context.Context, settings *Settings, store adapter.Store) error {
 		return nil
 	}
 	background.Go(func() { s.checkPolicies(running) })
+	background.Go(func() { poll.Every(running, refreshChecksEvery, s.refreshChecks) })
 	if remote, ok := store.(adapter.AccessChecker); ok {
 		background.Go(func() { adapter.WatchAccess(running, remote, s.setRejection) })
 	}
@@ -162,7 +163,6 @@ func (s *service) checkPolicies(ctx context.Context) {
 			if r.Policy == "" {
 				continue
 			}
-			_, _ = s.checkOf(r.Policy) // so that an outage finds it cached
 			if hasCode(s.probe(ctx, r.Policy), api.UnknownPolicy) {
 				s.Log.Warn("a rule names a policy that doesn't exist, so Envoy may allow what no other rule denies",
 					"rule", r.Path, "policy", r.Policy)
