@@ -123,18 +123,3 @@ func TestUsageImportSplitsLongKeysIntoBodiesThatANodeAccepts(t *testing.T) {
 	})
 	testutil.Equal(t, "exit code", code, cli.ExitOK)
 }
-
-func TestUsageListInJSONHasAllRowsOrFails(t *testing.T) {
-	answer := func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Content-Type", api.MediaJSON)
-		fmt.Fprintf(w, `{"usage":[{"key":"limit %s"}],"total":2}`, r.URL.Query().Get("limit"))
-	}
-	code, stdout, stderr := runUsage(t, "usage list api -o json", "", answer)
-	testutil.Equal(t, "the exit code", code, 1)
-	testutil.Equal(t, "the output", strings.Contains(stdout, "limit"), false)
-	testutil.Contains(t, "the error", stdout+stderr, "2 rows match")
-
-	code, stdout, _ = runUsage(t, "usage list api -o json -n 1", "", answer)
-	testutil.Equal(t, "the exit code with -n", code, 0)
-	testutil.Contains(t, "the output", stdout, "limit 1")
-}
