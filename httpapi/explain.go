@@ -37,8 +37,8 @@ func (h *Handler) explainTake(w http.ResponseWriter, r *request) error {
 	}
 	key := &keyBody{Policy: req.Policy, Key: req.Key, Anonymous: req.Anonymous}
 	peek := wire.Op{Kind: wire.Peek, Cost: cost, Priority: req.Priority, WantsReceipt: true}
-	skipsLog := cost == 1 && h.namesRawKey(key) // other costs need the log
-	peek.WantsHeld = skipsLog                   // so that only the leader answers
+	skipsLog := cost == 1 && h.namesRawKey(r, key) // other costs need the log
+	peek.WantsHeld = skipsLog                      // so that only the leader answers
 	res, err := h.runOne(r, peek, key, skipsLog)
 	if err != nil {
 		return err

@@ -203,7 +203,13 @@ func (h *Handler) refusedOverride(r *request, e editRequest, put []api.Override,
 
 // namesRawKey reports whether a request has a raw key. The CLI and the dashboard explain a key before they write for
 // it, so an explanation must keep such a key out of the log too.
-func (h *Handler) namesRawKey(body *keyBody) bool {
-	p := h.Catalog.CatalogView().Policy(valueOr(body.Policy, ""))
-	return p != nil && !body.Anonymous && hazards.IsRawKey(p.Doc.Check, valueOr(body.Key, ""))
+func (h *Handler) namesRawKey(r *request, body *keyBody) bool {
+	p, key := h.Catalog.CatalogView().Policy(valueOr(body.Policy, "")), valueOr(body.Key, "")
+	if p == nil || body.Anonymous {
+		return false
+	}
+	f, cancel := newKeyFinder(r)
+	defer cancel()
+	f.asksHere = true
+	return hazards.IsRawKey(p.Doc.Check, key) || f.knownHash(p, key) != ""
 }

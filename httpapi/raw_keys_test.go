@@ -92,6 +92,7 @@ func TestEveryWriteForARawKeyIsRefusedAndLeavesNoTrace(t *testing.T) {
 				testutil.Contains(t, write, r.body, "--secret", c.hash)
 				wantWithout(t, r, rawKey)
 			}
+			wantResponse(t, node.edit(keyEdit("explain", rawKey, ""), ""), 200) // as the CLI does before it writes
 			testutil.Equal(t, "the catalog's revision", node.CatalogView().Revision, revision)
 			testutil.Equal(t, "what the shards have logged", logs.String(), "")
 			testutil.Equal(t, "the audit log has the key", strings.Contains(audited.String(), rawKey), false)
@@ -195,6 +196,10 @@ func TestHashingAHeaderIsRefusedWhileSomethingWouldBeLeftBehind(t *testing.T) {
 
 func TestOverridesUnderHashesDoNotBlockHashingAHeader(t *testing.T) {
 	newTestNode(t).mustEdit(paidPolicy(`"header:K"`), banOf(keyhash.Of(rawKey)), paidPolicy(`"secret:K"`))
+}
+
+func TestAnApplicationsTaggedKeysDoNotBlockHashingAHeader(t *testing.T) {
+	newTestNode(t).mustEdit(paidPolicy(""), takeFor("{acme}ann"), grantTo("{acme}", 5), paidPolicy(`"secret:K"`))
 }
 
 func TestAHeaderWithCredentialsIsRefusedUnlessItIsStored(t *testing.T) {

@@ -88,8 +88,11 @@ func leftBehind(stored Stored, old, next *api.Check) (list []Hazard) {
 	}
 	countRaw := func(amounts map[string]int64, isMoved func(raw, hashed int64) bool) (count int) {
 		for key, raw := range amounts {
-			isRaw := !hashForm.MatchString(key) && isNewlyMissed(old, next, &api.Override{Key: key})
-			if isRaw && raw > 0 && !isMoved(raw, amounts[keyhash.Of(key)]) {
+			isApplications := api.Tag(key) != key && forgeableHeader(old) == "" // see IsRawKey
+			if isApplications || hashForm.MatchString(key) {
+				continue
+			}
+			if isNewlyMissed(old, next, &api.Override{Key: key}) && raw > 0 && !isMoved(raw, amounts[keyhash.Of(key)]) {
 				count++
 			}
 		}
