@@ -273,7 +273,8 @@ type lossyEntryPoint struct {
 	calls atomic.Int64
 }
 
-func (e *lossyEntryPoint) Do(ctx context.Context, who adapter.Identity, b *wire.Batch, o limiter.Options) ([]byte, error) {
+func (e *lossyEntryPoint) Do(ctx context.Context, who adapter.Identity, b *wire.Batch,
+	o limiter.Options) ([]byte, error) {
 	reply, err := e.EntryPoint.Do(ctx, who, b, o)
 	if e.calls.Add(1)%2 == 1 {
 		return nil, api.NewProblem(api.OutcomeUnknown, "the answer was lost")
@@ -289,6 +290,6 @@ func TestACheckWithAnUnknownOutcomeIsRefundedOnce(t *testing.T) {
 	lossy := &lossyEntryPoint{EntryPoint: node.handler.entryPoint}
 	node.handler.entryPoint = lossy
 	wantResponse(t, node.get("/v1/check/paid", "X-User: ann"), http.StatusServiceUnavailable)
-	testutil.Eventually(t, "the take and its refund were each sent twice", func() bool { return lossy.calls.Load() == 4 })
+	testutil.Eventually(t, "both operations were sent twice", func() bool { return lossy.calls.Load() == 4 })
 	wantResponse(t, node.get("/v1/usage?policy=paid"), http.StatusOK, `"used":1,`)
 }

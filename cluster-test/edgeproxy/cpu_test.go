@@ -41,9 +41,13 @@ func BenchmarkBesideCaddy(b *testing.B) {
 	writeFile(b, dir+"/Caddyfile", fmt.Sprintf(caddyfile, port, host, app))
 	caddy := run(b, addr, "caddy", "run", "--config", dir+"/Caddyfile")
 	b.Run("caddy", func(b *testing.B) { measure(b, addr, map[string]*process.Process{"proxy": caddy}) })
-	for _, c := range [][]string{{"allowed"}, {"logged", "--proxy-access-log", dir + "/log"}, {"exempt", "--proxy-exempt=/"}} {
+	for _, c := range [][]string{
+		{"allowed"}, {"logged", "--proxy-access-log", dir + "/log"}, {"exempt", "--proxy-exempt=/"},
+	} {
 		e := s.startEdge(b, app, "ample", c[1:]...)
-		b.Run(c[0], func(b *testing.B) { measure(b, e.addr, map[string]*process.Process{"proxy": e.Process, "node": s.Proc}) })
+		b.Run(c[0], func(b *testing.B) {
+			measure(b, e.addr, map[string]*process.Process{"proxy": e.Process, "node": s.Proc})
+		})
 	}
 }
 

@@ -39,8 +39,8 @@ func LimitConns(r prometheus.Registerer, logger *slog.Logger) func(net.Listener)
 // MaxVisitorConns is the limit on a reverse proxy's connections. Each needs a second one to the application.
 func MaxVisitorConns() int { return min(maxConns, maxOpenFiles()/3) }
 
-// LimitProxyConns is [LimitConns] for a process with a reverse proxy, whose visitors get a separate limit. The addresses
-// of proxies in front have no share, because they carry all visitors.
+// LimitProxyConns is [LimitConns] for a process with a reverse proxy, whose visitors get a separate limit.
+// The addresses of proxies in front have no share, because they carry all visitors.
 func LimitProxyConns(r prometheus.Registerer, logger *slog.Logger,
 	isProxy func(netip.Addr) bool) (callers, visitors func(net.Listener) net.Listener) {
 	refused := newRefusedCounter(r)

@@ -212,7 +212,8 @@ func (e *edge) serve(ctx context.Context) error {
 		e.tasks.Go(func() { e.awaitProxyPolicies(d.policies) })
 		store := proxy.Store{Client: e.home, Decide: handler.Decide, Recorder: d.recorder}
 		// The overload monitor would shed connections by address, but all visitors may come through one proxy.
-		group.Go(func() error { return proxy.Serve(ctx, e.limitVisitors(visitors), e.Proxy, store, e.registry, e.Logger) })
+		limited := e.limitVisitors(visitors)
+		group.Go(func() error { return proxy.Serve(ctx, limited, e.Proxy, store, e.registry, e.Logger) })
 	}
 	if e.RedisAddr != "" {
 		redisPort := &redis.Server{Guard: g, Store: adapter.DoFunc(d.decide), Logger: e.Logger, Rejections: redis.NewRejections()}

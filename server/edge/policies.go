@@ -109,7 +109,8 @@ func (ps *policies) fetch(name string, p *knownPolicy) {
 		switch {
 		case err == nil:
 			p.set(answer{HTTPSettings: api.HTTPSettings{
-				PolicyRevision: e.PolicyRevision, Check: e.Check, Headers: e.Headers, Billed: policy.IsBilled(e.Terms...),
+				PolicyRevision: e.PolicyRevision, Check: e.Check, Headers: e.Headers,
+				Billed: policy.IsBilled(e.Terms...),
 			}})
 		case isProblem && !isUnanswered:
 			p.set(answer{err: adapter.BlameEdge(problem)})

@@ -91,7 +91,8 @@ func testAPermitLastsAsLongAsItsResponse(t *testing.T, h home) {
 func testAHangUpFreesNoPermitWhileTheApplicationWorks(t *testing.T, h home) {
 	h.mustPut(t, "workers", "limits: [{algorithm: concurrency, max: 1}]")
 	steps := make(chan string)
-	p := startProxied(t, h.url, proxy.Config{Policies: []string{"workers"}}, func(_ http.ResponseWriter, r *http.Request) {
+	c := proxy.Config{Policies: []string{"workers"}}
+	p := startProxied(t, h.url, c, func(_ http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/export" {
 			steps <- "began"
 			<-r.Context().Done()
@@ -145,7 +146,9 @@ func testAPreflightSkipsBilledPolicies(t *testing.T, h home) {
 	h.mustPut(t, "browser", billedByUser)
 	h.mustPut(t, "flood", "limits: [{name: flood, rate: 100, per: 8760h}]")
 	p := startProxied(t, h.url, proxy.Config{Policies: []string{"flood,browser"}}, showRequest)
-	preflight := []string{"OPTIONS / HTTP/1.1", "Host: h", "Origin: https://app.example", "Access-Control-Request-Method: PUT"}
+	preflight := []string{
+		"OPTIONS / HTTP/1.1", "Host: h", "Origin: https://app.example", "Access-Control-Request-Method: PUT",
+	}
 	got := sendRaw(t, p.addr, preflight...)
 	testutil.Contains(t, "the preflight", got.body+got.header.Get("RateLimit"), "app: OPTIONS", `"flood";r=99`)
 	sendRaw(t, p.addr, preflight...) // the edge has two ways to learn about a policy, and this one comes later
@@ -212,6 +215,7 @@ func testResponsesAreCountedAndLogged(t *testing.T, h home) {
 	for line := range strings.Lines(text) {
 		var fields map[string]any
 		testutil.Must(t, json.Unmarshal([]byte(line), &fields))
-		testutil.Equal(t, "who sent it", fmt.Sprint(fields["remote_addr"], " ", fields["key"]), "127.0.0.1 "+keyhash.Of("sk_1"))
+		testutil.Equal(t, "the address", fields["remote_addr"], "127.0.0.1")
+		testutil.Equal[any](t, "the key", fields["key"], keyhash.Of("sk_1"))
 	}
 }

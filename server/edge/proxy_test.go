@@ -118,7 +118,8 @@ func TestTheReverseProxy(t *testing.T) {
 
 func testTheProxyDecidesLikeACheck(t *testing.T, h home) {
 	h.mustPut(t, "two", "{limits: [{rate: 2, per: 8760h}], check: {key: [secret:X-Api-Key]}, headers: [x-ratelimit]}")
-	p := startProxied(t, h.url, proxy.Config{Policies: []string{"ample,two"}, Routes: []string{"/typo=missing"}}, showRequest)
+	c := proxy.Config{Policies: []string{"ample", "two"}, Routes: []string{"/typo=missing"}}
+	p := startProxied(t, h.url, c, showRequest)
 	for i, key := range []string{"", "k", "k", "k"} {
 		got := p.send(t, "GET /?deny_status=403", "X-Api-Key: "+key, "X-Rlstore-Timeout: invalid")
 		want := p.api.send(t, "GET /v1/check/ample,two", "X-Api-Key: "+strings.ToUpper(key))
@@ -260,7 +261,8 @@ func testAnUndeliveredRequestIsNotBilled(t *testing.T, h home) {
 	link := new(process.Link)
 	addr, err := link.Forward(t.Context(), strings.TrimPrefix(h.url, "http://"))
 	testutil.Must(t, err)
-	p := startProxied(t, "http://"+addr, proxy.Config{Policies: []string{"billed"}}, showRequest, client.WithOnlyEndpoints())
+	p := startProxied(t, "http://"+addr, proxy.Config{Policies: []string{"billed"}}, showRequest,
+		client.WithOnlyEndpoints())
 	link.Cut.Store(true)
 	conn := dial(t, p.addr, "GET / HTTP/1.1\r\nHost: h\r\n\r\n")
 	conn.(*net.TCPConn).CloseWrite()

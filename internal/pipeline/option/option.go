@@ -1,5 +1,5 @@
-// Package option implements client.TakeOption. The client and its middleware can define options with it, and applications
-// can't see what an option changes.
+// Package option implements client.TakeOption. The client and its middleware can define options with it, and
+// applications can't see what an option changes.
 package option
 
 import "github.com/rlstore/rlstore/internal/pipeline/batcher"

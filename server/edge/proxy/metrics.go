@@ -28,7 +28,7 @@ func newMetrics(r prometheus.Registerer, open *atomic.Int64) metrics {
 	m := metrics{
 		responses: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "rlstore_proxy_responses_total",
-			Help: "Responses of the reverse proxy, by status class and by whether the application or the edge made them.",
+			Help: "Responses of the reverse proxy, by status class and source: the application or the edge.",
 		}, []string{"class", "source"}),
 		seconds: auto.NewHistogram(prometheus.HistogramOpts{
 			Name:    "rlstore_proxy_application_seconds",

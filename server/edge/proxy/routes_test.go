@@ -42,7 +42,8 @@ func wantPolicies(t *testing.T, rs routes, requests map[string][]string) {
 }
 
 func TestNoSpellingOfAMethodAvoidsARoute(t *testing.T) {
-	wantPolicies(t, mustRoutes(t, "site", "POST /login=login GET /export=export", "delete /users/=delete"), map[string][]string{
+	rs := mustRoutes(t, "site", "POST /login=login GET /export=export", "delete /users/=delete")
+	wantPolicies(t, rs, map[string][]string{
 		"site,login": {
 			"POST /login", "post /login/", "PUT /login X-HTTP-Method-Override:post", "GET /login X_Method_Override:POST",
 			"POST /x/login SCRIPT_NAME:/x", "POST /xlogin SCRIPT_NAME:/x", "POST /x/login X-Script-Name:/x/",
@@ -123,8 +124,9 @@ func TestARouteMatchesWhateverResolvesToIt(t *testing.T) {
 	rs := mustRoutes(t, "site", "/a/b/=route")
 	var try func(p string, depth int)
 	try = func(p string, depth int) {
+		hasRoute := len(rs.policiesFor(&http.Request{URL: &url.URL{Path: p}})) > 1
 		for _, resolved := range []string{p, path.Clean(p), path.Clean(strings.ReplaceAll(p, `\`, "/"))} {
-			if strings.HasPrefix(resolved+"/", "/a/b/") && len(rs.policiesFor(&http.Request{URL: &url.URL{Path: p}})) == 1 {
+			if strings.HasPrefix(resolved+"/", "/a/b/") && !hasRoute {
 				t.Fatalf("%s avoids the route, but may be read as %s", p, resolved)
 			}
 		}

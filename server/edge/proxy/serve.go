@@ -111,7 +111,7 @@ func Serve(ctx context.Context, l net.Listener, c Config, store Store, r prometh
 	defer cancel()
 	_ = server.Shutdown(drain) // it doesn't wait for WebSockets
 	if !p.awaitRequests(drain) {
-		logger.Warn("closing proxied requests that are still open; raise --proxy-drain to wait longer", "waited", c.Drain)
+		logger.Warn("closing proxied requests that are still open; see --proxy-drain", "waited", c.Drain)
 		closeWebSockets()
 		server.Close()
 		settle, cancel := context.WithTimeout(context.Background(), settleTime)

@@ -89,7 +89,8 @@ Here, --timeout is how long a take waits for the cluster, and its default is 2s.
 	f.BoolVar(&onlyEndpoints, "only-endpoints", false, "connect only to --endpoints, for a cluster behind a gateway")
 	f.StringVar(&cfg.Proxy.Addr, "proxy-addr", "", "`address` of the reverse proxy: HOST:PORT or unix:PATH")
 	f.StringVar(&cfg.Proxy.To, "proxy-to", "", "the application's `address`: http://HOST:PORT or unix:PATH")
-	f.StringSliceVar(&cfg.Proxy.Policies, "proxy-policies", nil, "`policies` to check for every request, such as site,web")
+	f.StringSliceVar(&cfg.Proxy.Policies, "proxy-policies", nil,
+		"`policies` to check for every request, such as site,web")
 	f.StringArrayVar(&cfg.Proxy.Routes, "proxy-route", nil,
 		"`route` with further policies for a path prefix, such as 'POST /login=login' (repeatable)")
 	f.StringArrayVar(&cfg.Proxy.Exempt, "proxy-exempt", nil,
@@ -99,8 +100,10 @@ Here, --timeout is how long a take waits for the cluster, and its default is 2s.
 	f.StringSliceVar(&cfg.Proxy.Trust, "proxy-trust", nil,
 		"`networks` of the proxies in front, or none to ignore X-Forwarded-For")
 	f.StringVar(&cfg.Proxy.CORSOrigin, "proxy-cors-origin", "", "`origin` whose pages may read denials, or *")
-	f.StringVar(&cfg.Proxy.AccessLog, "proxy-access-log", "", "`file` for one JSON line per request, or - for standard output")
-	f.DurationVar(&cfg.Proxy.Drain, "proxy-drain", proxy.DefaultDrain, "how long open requests may continue after SIGTERM")
+	f.StringVar(&cfg.Proxy.AccessLog, "proxy-access-log", "",
+		"`file` for one JSON line per request, or - for standard output")
+	f.DurationVar(&cfg.Proxy.Drain, "proxy-drain", proxy.DefaultDrain,
+		"how long open requests may continue after SIGTERM")
 	return cmd
 }
 

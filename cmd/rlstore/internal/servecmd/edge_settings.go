@@ -66,7 +66,8 @@ func loadEdgeFlags(a *cli.App, cmd *cobra.Command, cfg *edge.Config) (labels fla
 		}
 		for _, text := range texts {
 			if flags.Set(s.Name, text) != nil {
-				return nil, fmt.Errorf("%s: %q is not a valid %s", labels[s.Name], text, flags.Lookup(s.Name).Value.Type())
+				kind := flags.Lookup(s.Name).Value.Type()
+				return nil, fmt.Errorf("%s: %q is not a valid %s", labels[s.Name], text, kind)
 			}
 		}
 	}
