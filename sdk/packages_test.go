@@ -59,11 +59,13 @@ func TestThePythonPackagePassesItsLint(t *testing.T) {
 	python := needPython(t, "ruff", "mypy", "h11", "limits", "fastapi")
 	const example = "../../examples/application/server.py"
 	const routes = "../testdata/abuse/routes.py"
-	testutil.DependOn(t, "python/"+example, "python/"+routes)
-	mustRunNicely(t, "python", python, "-m", "ruff", "check", "--config", "pyproject.toml", ".", example, routes)
+	const script = "../" + hashKeysScript
+	testutil.DependOn(t, "python/"+example, "python/"+routes, hashKeysScript)
+	mustRunNicely(t, "python", python, "-m", "ruff", "check", "--config", "pyproject.toml", ".",
+		example, routes, script)
 	mustRunNicely(t, "python", python, "-m", "ruff", "format", "--config", "pyproject.toml", "--check", ".",
-		example, routes)
-	mustRunNicely(t, "python", python, "-m", "mypy", "--strict", "src", example, routes)
+		example, routes, script)
+	mustRunNicely(t, "python", python, "-m", "mypy", "--strict", "src", example, routes, script)
 }
 
 // The tutorial installs it from a git URL.
