@@ -3,6 +3,7 @@ package httpapi
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -171,6 +172,7 @@ func (h *Handler) refusedRows(r *request, set *policy.Set, rows []api.UsageRow) 
 			hazard = f.refusal(p, row.Key, row.Used == 0)
 		}
 		if hazard != nil {
+			hazard.Text = strings.TrimSuffix(hazard.Text, hazards.SecretFlag)
 			errs = append(errs, api.UsageRowError{Index: i, Error: asInvalid(hazard)})
 		}
 	}
@@ -205,7 +207,7 @@ func (h *Handler) refusedOverride(r *request, e editRequest, put []api.Override,
 // it, so an explanation must keep such a key out of the log too.
 func (h *Handler) namesRawKey(r *request, body *keyBody) bool {
 	p, key := h.Catalog.CatalogView().Policy(valueOr(body.Policy, "")), valueOr(body.Key, "")
-	if p == nil || body.Anonymous {
+	if p == nil {
 		return false
 	}
 	f, cancel := newKeyFinder(r)

@@ -89,10 +89,13 @@ func TestEveryWriteForARawKeyIsRefusedAndLeavesNoTrace(t *testing.T) {
 			logs, revision := node.recordLogs(), node.CatalogView().Revision
 			for _, write := range writesFor(rawKey) {
 				r := node.edit(write, "")
-				testutil.Contains(t, write, r.body, "--secret", c.hash)
+				testutil.Contains(t, write, r.body, c.hash)
+				hasFlag := !strings.Contains(write, "/v1/usage") // 'usage import' has none
+				testutil.Equal(t, "naming --secret in "+write, strings.Contains(r.body, "--secret"), hasFlag)
 				wantWithout(t, r, rawKey)
 			}
 			wantResponse(t, node.edit(keyEdit("explain", rawKey, ""), ""), 200) // as the CLI does before it writes
+			wantResponse(t, node.edit(keyEdit("explain", rawKey, `,"anonymous":true`), ""), 200)
 			testutil.Equal(t, "the catalog's revision", node.CatalogView().Revision, revision)
 			testutil.Equal(t, "what the shards have logged", logs.String(), "")
 			testutil.Equal(t, "the audit log has the key", strings.Contains(audited.String(), rawKey), false)
@@ -135,7 +138,7 @@ func TestWhatIsStoredUnderARawKeyCanBeRemoved(t *testing.T) {
 	node.mustEdit(paidPolicy(`"header:K"`), takeFor("a"), banOf("b"), grantTo("c", 5), importOf("d", 5),
 		keyEdit("pause", "e", `,"duration":"1h"`))
 	wantResponse(t, node.edit(paidPolicy(`"secret:K"`), "?force=true"), 200)
-	wantResponse(t, node.edit(importOf("d", 6), ""), 200, "--secret")
+	wantResponse(t, node.edit(importOf("d", 6), ""), 200, "use its hash")
 	wantProblem(t, node.edit(grantTo("c", 6), ""), api.InvalidRequest, "--secret")
 	node.mustEdit(keyEdit("reset", "a", `,"keep_usage":false`), "DELETE /overrides?action=ban&key=b ", void, void,
 		importOf("d", 2), importOf("d", 0), keyEdit("unblock", "e", ""))
@@ -175,6 +178,11 @@ func TestARefusalKeepsItsPlaceInANumberedBatch(t *testing.T) {
 }
 
 func TestHashingAHeaderIsRefusedWhileSomethingWouldBeLeftBehind(t *testing.T) {
+	t.Run("a key with a prefix", func(t *testing.T) { moveToHash(t, rawKey) })
+	t.Run("a key that looks like a hash", func(t *testing.T) { moveToHash(t, strings.Repeat("ab", 16)) })
+}
+
+func moveToHash(t *testing.T, rawKey string) {
 	hash, hashing := keyhash.Of(rawKey), paidPolicy(`"secret:K","address"`)
 	node := newTestNode(t)
 	node.mustEdit(paidPolicy(`"header:K","address"`), takeFor("192.0.2.1"), takeFor(rawKey), grantTo(rawKey, 5),

@@ -125,8 +125,6 @@ func isNewlyMissed(old, next *api.Check, o *api.Override) bool {
 		return overrides.EscapingHeader(next, o) != "" && overrides.EscapingHeader(old, o) == ""
 	case hashForm.MatchString(o.Key) && hasSource(old, api.KeySecret):
 		return loses(api.KeySecret)
-	case hashForm.MatchString(o.Key) && hasSource(next, api.KeySecret): // it was written for the new check
-		return false
 	}
 	return loses(api.KeyHeader)
 }

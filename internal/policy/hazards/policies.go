@@ -92,11 +92,15 @@ func ofCheck(stored Stored, next *api.Policy) (list []Hazard) {
 		return nil
 	}
 	var candidates []api.OverrideID
-	hashes, isHashing := map[api.OverrideID]bool{}, startsHashing(old, check)
+	hashes, isHashing, isHash := map[api.OverrideID]bool{}, startsHashing(old, check), hashForm.MatchString
+	if isHashing {
+		isHash = findHashes(stored, old)
+	}
 	for o := range stored.Overrides {
-		if isNewlyMissed(old, check, &o) {
+		isForNewCheck := isHash(o.Key) && HasSecretSource(check) && !HasSecretSource(old)
+		if !isForNewCheck && isNewlyMissed(old, check, &o) {
 			candidates = append(candidates, o.ID())
-		} else if isHashing && hashForm.MatchString(o.Key) {
+		} else if isHashing && isHash(o.Key) {
 			hashes[o.ID()] = true
 		}
 	}
@@ -108,13 +112,13 @@ func ofCheck(stored Stored, next *api.Policy) (list []Hazard) {
 		if hashes[hashed] { // the raw key needs its own until the edit
 			continue
 		}
-		isRaw := isRawSecret(check, &o) || isHashing && !overrides.NamesAddresses(&o) && !hashForm.MatchString(o.Key)
+		isRaw := isRawSecret(check, &o) || isHashing && !overrides.NamesAddresses(&o) && !isHash(o.Key)
 		if isRaw {
 			id.Key = "a raw key" // errors end up in logs
 			if id.Action != api.ActionBan {
 				id.Key = "for a raw key"
 			}
-			advice = "first write each one for the key's hash too (--secret), or remove it"
+			advice = moveAdvice
 		}
 		missed.add(id)
 	}
@@ -122,7 +126,7 @@ func ofCheck(stored Stored, next *api.Policy) (list []Hazard) {
 		list = append(list, hazard("with the new check.key of policy %s, requests would no longer match %s; %s",
 			next.Name, &missed, advice))
 	}
-	list = append(list, leftBehind(stored, old, check)...)
+	list = append(list, leftBehind(stored, old, check, isHash)...)
 	if header := forgeableHeader(check); header != "" && forgeableHeader(old) == "" {
 		if exemption := firstExemptAddress(stored); exemption != nil {
 			list = append(list, forgedExemption(next.Name, header, exemption))

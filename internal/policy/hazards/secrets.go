@@ -31,24 +31,37 @@ func isRawSecret(check *api.Check, o *api.Override) bool {
 	return HashesAll(check) && !overrides.NamesAddresses(o) && o.Key != "*" && !hashForm.MatchString(o.Key)
 }
 
-// NeedsScheme reports whether all of a check's secrets come from Authorization, whose value starts with a scheme.
-func NeedsScheme(check *api.Check) bool {
-	isOther := func(source string) bool {
-		return strings.HasPrefix(source, api.KeySecret) && !strings.HasSuffix(strings.ToLower(source), "authorization")
+// Schemes reports whether some, and whether all, of a check's secrets come from Authorization, whose value starts with
+// a scheme. check may be nil.
+func Schemes(check *api.Check) (some, all bool) {
+	if check == nil {
+		return false, false
 	}
-	return HasSecretSource(check) && !slices.ContainsFunc(headerSources(check), isOther)
+	hasOthers := false
+	for _, source := range headerSources(check) {
+		if strings.HasPrefix(source, api.KeySecret) {
+			hasScheme := strings.HasSuffix(strings.ToLower(source), "authorization")
+			some = some || hasScheme
+			hasOthers = hasOthers || !hasScheme
+		}
+	}
+	return some, some && !hasOthers
 }
+
+// SecretFlag ends the text of [RawKey]. Commands without that flag remove it.
+const SecretFlag = " (--secret)"
 
 // RawKey returns the hazard of a write for a raw key. hash is the key that the caller's requests are known to count
 // under, or "".
 func RawKey(p *api.Policy, key, hash string) Hazard {
-	advice := "use its hash, " + cmp.Or(hash, keyhash.Of(key)) + " (--secret)"
+	advice := "use its hash, " + cmp.Or(hash, keyhash.Of(key))
 	bearer := keyhash.OfBearer(key)
-	if bearer != "" && (hash == bearer || hash == "" && NeedsScheme(p.Check)) {
-		advice = "use the hash of the header's whole value, which is " + bearer + " for 'Bearer KEY' (--secret)"
+	_, needsScheme := Schemes(p.Check)
+	if bearer != "" && (hash == bearer || hash == "" && needsScheme) {
+		advice = "use the hash of the header's whole value, which is " + bearer + " for 'Bearer KEY'"
 	}
 	h := hazard("policy %s counts requests by the hash of their key, so a change for the key itself would have no "+
-		"effect, and would expose the key to operators; %s", p.Name, advice)
+		"effect, and would expose the key to operators; %s", p.Name, advice+SecretFlag)
 	h.HasSecret = true
 	return h
 }
@@ -69,27 +82,58 @@ func startsHashing(old, next *api.Check) bool {
 	})
 }
 
+// moveAdvice ends the refusal of a check that would leave something under raw keys.
+const moveAdvice = "first copy that to the hashes, as deploy/hash-keys/README.md describes"
+
+// findHashes returns a function that reports whether a stored key is a hash, for a check that starts hashing. Some API
+// keys have the form of a hash. If callers use such keys, only the hash of another stored key counts as one.
+func findHashes(stored Stored, old *api.Check) func(key string) bool {
+	if stored.Usage == nil || forgeableHeader(old) == "" || HasSecretSource(old) {
+		return hashForm.MatchString
+	}
+	hashes, used := map[string]bool{}, []string{}
+	for o := range stored.Overrides {
+		hashes[keyhash.Of(o.Key)] = true
+	}
+	err := stored.Usage(func(u *api.Usage) error {
+		hashes[keyhash.Of(u.Key)] = true
+		used = append(used, u.Key)
+		return nil
+	})
+	if err == nil && policy.HasCredits(stored.Policy) {
+		err = stored.Grants(func(g *api.Grant) error {
+			hashes[keyhash.Of(g.Key)] = true
+			return nil
+		})
+	}
+	isRawHex := func(key string) bool { return hashForm.MatchString(key) && !hashes[key] }
+	if err == nil && !slices.ContainsFunc(used, isRawHex) {
+		return hashForm.MatchString
+	}
+	return func(key string) bool { return hashes[key] }
+}
+
 // leftBehind returns the hazards of a check that starts hashing, for what is stored under raw keys. A key's credits and
 // usage count as moved once its hash has some too, because requests keep reaching the raw key until the edit.
-func leftBehind(stored Stored, old, next *api.Check) (list []Hazard) {
+func leftBehind(stored Stored, old, next *api.Check, isHash func(key string) bool) (list []Hazard) {
 	if stored.Grants == nil || !startsHashing(old, next) {
 		return nil
 	}
 	p := stored.Policy
-	report := func(count int, what, remedy string, err error) {
+	report := func(count int, what string, err error) {
 		switch {
 		case err != nil:
 			list = append(list, hazard("the new check.key of policy %s may leave %s behind under raw keys, and they "+
 				"can't be listed now (%v); try again", p.Name, what, err))
 		case count > 0:
-			list = append(list, hazard("the new check.key of policy %s would leave behind the %s of %s; first %s",
-				p.Name, what, describe.Count(count, "raw key", "raw keys"), remedy))
+			list = append(list, hazard("the new check.key of policy %s would leave behind the %s of %s; %s",
+				p.Name, what, describe.Count(count, "raw key", "raw keys"), moveAdvice))
 		}
 	}
 	countRaw := func(amounts map[string]int64, isMoved func(raw, hashed int64) bool) (count int) {
 		for key, raw := range amounts {
 			isApplications := api.Tag(key) != key && forgeableHeader(old) == "" // see IsRawKey
-			if isApplications || hashForm.MatchString(key) {
+			if isApplications || isHash(key) {
 				continue
 			}
 			if isNewlyMissed(old, next, &api.Override{Key: key}) && raw > 0 && !isMoved(raw, amounts[keyhash.Of(key)]) {
@@ -105,8 +149,7 @@ func leftBehind(stored Stored, old, next *api.Check) (list []Hazard) {
 			balances[g.Key] += g.Remaining
 			return nil
 		})
-		report(countRaw(balances, func(raw, hashed int64) bool { return hashed >= raw }), "credits",
-			"add each balance to the key's hash ('rlstore credit add --secret'), and void the old grants", err)
+		report(countRaw(balances, func(raw, hashed int64) bool { return hashed >= raw }), "credits", err)
 	}
 	if hasLongCounts(p.Limits) {
 		used := map[string]int64{}
@@ -117,8 +160,7 @@ func leftBehind(stored Stored, old, next *api.Check) (list []Hazard) {
 			}
 			return nil
 		})
-		report(countRaw(used, func(_, hashed int64) bool { return hashed > 0 }), "usage",
-			"import each count under the key's hash ('rlstore usage import'), or the quotas will refill", err)
+		report(countRaw(used, func(_, hashed int64) bool { return hashed > 0 }), "usage", err)
 	}
 	return list
 }

@@ -102,14 +102,15 @@ func (s *bareSecret) check(ctx context.Context, c *client.Client) error {
 	if err != nil || isInUse || s.isRemoval && HasRecord(&bare) { // after an error, the command says what is wrong
 		return nil
 	}
-	if !hazards.NeedsScheme(bare.Check) {
+	some, all := hazards.Schemes(bare.Check)
+	isUnknownCaller := some && !HasRecord(&bare) // it could use either of two headers
+	if !all && !isUnknownCaller {
 		if bearer, err := c.Explain(ctx, s.policy, s.bearerHash, 1); err != nil || !HasRecord(&bearer) {
 			return nil
 		}
 	}
-	return Usagef("policy %s counts this caller by the whole Authorization header, so the key alone would match no "+
-		"request; pass the scheme too, as in 'Bearer KEY'. If callers send none, use %s without --secret",
-		s.policy, s.hash)
+	return Usagef("policy %s counts callers by their whole Authorization header, which the key alone wouldn't match; "+
+		"pass the scheme too, as in 'Bearer KEY'. If this caller sends none, use %s without --secret", s.policy, s.hash)
 }
 
 // maxSecret bounds a key on standard input, in bytes.
