@@ -75,6 +75,10 @@ shows that usage before and after.`,
 			case known && len(r.Limits) < 2 && len(o.also) == 0:
 				fmt.Fprintf(a.Stderr, "warning: no tokens were refunded to %q; "+
 					"its limits are full, or the take was refunded before or belongs to an earlier window\n", o.key)
+			case known && len(o.also) == 0:
+				verdict = "refund applied"
+				fmt.Fprintf(a.Stderr, "warning: the tightest limit of %q got no tokens back, and its billed usage "+
+					"didn't change; only its other limits may have\n", o.key)
 			default:
 				verdict = "refund applied"
 				fmt.Fprintf(a.Stderr, "warning: the tightest limit of %q got no tokens back, but its other limits "+
