@@ -98,17 +98,6 @@ func afterChange(path string, query url.Values, done string, replaced []api.Over
 	return redirect(path + "?" + query.Encode())
 }
 
-// Replaced returns what the form that has led to this page has replaced.
-func (req *pageRequest) Replaced() (list []api.Override) {
-	for _, text := range req.URL.Query()["replaced"] {
-		var o api.Override
-		if json.Unmarshal([]byte(text), &o) == nil {
-			list = append(list, o)
-		}
-	}
-	return list
-}
-
 // confirmReset shows what a reset would do, and changes nothing.
 func confirmReset(req *pageRequest, target api.KeyRequest) (any, error) {
 	if !req.CanWrite() {

@@ -2,7 +2,6 @@ package dashboard
 
 import (
 	"net/http"
-	"net/url"
 
 	"github.com/rlstore/rlstore/internal/policy/describe"
 )
@@ -14,18 +13,13 @@ func (req *pageRequest) CallerKey(field string) string {
 
 // pageOfCaller returns the same page with [pageRequest.CallerKey] in a field. Use it if the address itself is unknown.
 func (req *pageRequest) pageOfCaller(field string) redirect {
-	return req.pageWith(field, req.CallerKey(field)) + redirect("&address="+url.QueryEscape(req.FormValue(field)))
+	query := req.URL.Query()
+	query.Set("address", req.FormValue(field))
+	query.Set(field, req.CallerKey(field))
+	return redirect(req.URL.Path + "?" + query.Encode())
 }
 
 // mayMeanOther reports whether the page may lead to a likelier key or tag if nothing is known about the visitor's.
 func (req *pageRequest) mayMeanOther() bool {
 	return req.Method == http.MethodGet && req.FormValue("exact") == "" && req.FormValue("done") == ""
-}
-
-// pageWith returns the same page with another value in a field.
-func (req *pageRequest) pageWith(field, value string) redirect {
-	query := req.URL.Query()
-	query.Del("address")
-	query.Set(field, value)
-	return redirect(req.URL.Path + "?" + query.Encode())
 }

@@ -21,9 +21,9 @@ func banKey(req *pageRequest, policy, key string) (done string, replaced []api.O
 		return "", nil, err
 	}
 	done = "ban"
-	if network, differs := overrides.MeantNetwork(p.Check, key); differs {
+	if network := missedCallers(p.Check, key); network != "" {
 		ban.Key = ""
-		ban.Network = network.String()
+		ban.Network = network
 		done = "ban-network"
 	}
 	if text := req.pasted("duration"); text != "" {
@@ -41,14 +41,23 @@ func banKey(req *pageRequest, policy, key string) (done string, replaced []api.O
 	return done, stored.Replaced, err
 }
 
-// MissedCallers returns the network that the visitor probably means, if the key is no caller's: an IPv6 address, or a
-// network of several callers. Otherwise, it returns "".
-func (b *bucket) MissedCallers() string {
-	if meant, ok := overrides.MeantNetwork(b.Check, b.Key); ok {
-		return meant.String()
+// missedCallers returns the network that the visitor probably means, if the key is no caller's: an IPv6 address, a
+// network of several callers, or another spelling such as ::ffff:192.0.2.1. Otherwise, it returns "". A ban of that
+// network also covers the key itself.
+func missedCallers(check *api.Check, key string) string {
+	network, differs := overrides.MeantNetwork(check, key)
+	callerKey := network.String()
+	if network.IsSingleIP() {
+		callerKey = network.Addr().String()
+	}
+	if differs || network.IsValid() && key != callerKey {
+		return network.String()
 	}
 	return ""
 }
+
+// MissedCallers is [missedCallers] for the bucket's key.
+func (b *bucket) MissedCallers() string { return missedCallers(b.Check, b.Key) }
 
 // MissedRequests says which requests from the key's address a ban would not reach, or returns "".
 func (b *bucket) MissedRequests() string {

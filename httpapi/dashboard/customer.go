@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// glanceTime bounds the search for a tag on a key's page, because most keys aren't tags.
+	// glanceTime bounds a search that the visitor didn't request, such as for a tag on a key's page.
 	glanceTime = 2 * time.Second
 
 	keysPerPage = 100 // of a customer; each costs a peek in each of its policies
@@ -31,6 +31,7 @@ type customer struct {
 
 	// Only on the customer's own page, and only if a pattern can stand for the tag.
 	Accounts []*bucket // the tag's pattern in the chosen policy, and in those with plans or a record of the customer
+	Idle     []string  // the policies with plans beyond maxIdlePolicies
 	Unseen   []string  // the other policies
 	Denials  *denialTable
 }
@@ -44,6 +45,12 @@ type member struct {
 // lists reports whether the page has the key of m. c may be nil.
 func (c *customer) lists(m match) bool {
 	return c != nil && slices.ContainsFunc(c.Keys, func(k member) bool { return k.Key == m.Key })
+}
+
+// IsUnknown reports whether a finished search has found nothing about the tag.
+func (c *customer) IsUnknown() bool {
+	hasDenials := c.Denials != nil && len(c.Denials.Denials) > 0
+	return len(c.found) == 0 && len(c.Unfinished) == 0 && !hasDenials
 }
 
 // KeysWithOverride returns the keys on this page that have their own override in a policy.
@@ -69,18 +76,18 @@ func customerPage(req *pageRequest) (any, error) {
 	if err := api.CheckKey(tag); err != nil {
 		return nil, err
 	}
-	list, err := policiesToCheck(req, req.FormValue("policy"))
+	list, err := policiesToCheck(req, req.pastedName("policy"))
 	if err != nil {
 		return nil, err
 	}
 	c, err := findCustomer(req, tag, list, searchTime)
 	if err == nil && len(c.found) == 0 && req.mayMeanOther() {
 		meant := trimPasted(tag)
-		if req.FormValue("policy") == "" {
+		if req.pastedName("policy") == "" {
 			meant = cmp.Or(findTag(req, meant, list), meant)
 		}
 		if meant != tag {
-			return pageOfCustomer(meant, req.FormValue("policy")), nil
+			return req.pageOfMeant("tag", meant), nil
 		}
 	}
 	pattern, tagErr := api.TagPattern(tag)
@@ -92,10 +99,6 @@ func customerPage(req *pageRequest) (any, error) {
 	err = c.Denials.loadRecent(req, "tag", tag)
 	c.Denials.loadPolicies(req)
 	return c, err
-}
-
-func pageOfCustomer(tag, policy string) redirect {
-	return redirect("/ui/customer?tag=" + url.QueryEscape(tag) + policyFilter(policy))
 }
 
 // findTag returns the [search.spelling] of a known tag.
@@ -119,16 +122,22 @@ func (c *customer) loadAccounts(req *pageRequest, pattern string, list api.Polic
 		})
 	}
 	calls.Wait()
-	isShown := map[string]bool{req.FormValue("policy"): true}
+	isShown := map[string]bool{req.pastedName("policy"): true}
 	for id := range c.found {
 		isShown[id[1]] = true
 	}
+	idle := 0
 	for _, b := range accounts {
-		isKnown := isShown[b.Name] || b.isNamed(pattern)
-		if isKnown || b.Problem != nil || len(b.Plans()) > 0 { // an idle customer leaves no trace in a short limit
+		switch {
+		case isShown[b.Name], b.isNamed(pattern), b.Problem != nil:
 			c.Accounts = append(c.Accounts, b)
-		} else {
+		case len(b.Plans()) == 0:
 			c.Unseen = append(c.Unseen, b.Name)
+		case idle < maxIdlePolicies: // an idle customer leaves no trace in a short limit
+			idle++
+			c.Accounts = append(c.Accounts, b)
+		default:
+			c.Idle = append(c.Idle, b.Name)
 		}
 	}
 }

@@ -16,7 +16,9 @@ import (
 	"github.com/rlstore/rlstore/httpapi/dashboard"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/limiter/guard"
+	"github.com/rlstore/rlstore/server"
 	"github.com/rlstore/rlstore/server/config"
+	"github.com/rlstore/rlstore/server/servertest"
 )
 
 var someOverride = api.Override{Key: "user:42", Limits: []api.Limit{{Rate: 1, Per: 1e9}}}
@@ -116,6 +118,25 @@ func TestPagesRefuseDNSRebindingLikeTheAPI(t *testing.T) {
 			testutil.Equal(t, "the refusal of "+host+page, w.Code == http.StatusForbidden, isRefused)
 		}
 	}
+}
+
+func TestARefusedHostNameGetsAdviceThatWorks(t *testing.T) {
+	t.Parallel()
+	node := servertest.Start(t, 1, config.Config{})[0]
+	f := &fixture{t, servertest.Client(t, node), []*server.Server{node}}
+	const host = "limits.example"
+	resp, body := f.send("GET /ui/", "", "Host", host)
+	testutil.Equal(t, "the status", resp.StatusCode, http.StatusForbidden)
+	testutil.Contains(t, "the page", body, "<html", `href="/ui/login"`)
+	wantInOrder(t, textOf(body), host, "IP address", "localhost", "--http-advertise", "access token")
+	wantWithout(t, body, "container", "Back to the overview")
+
+	resp, _ = f.send("GET /ui/login", "", "Host", host)
+	testutil.Equal(t, "the status of the login form", resp.StatusCode, http.StatusOK)
+	resp, _ = f.send("POST /ui/login", "token="+f.token(api.RoleRead), "Host", host)
+	cookie, _, _ := strings.Cut(resp.Header.Get("Set-Cookie"), ";")
+	resp, _ = f.send("GET /ui/", "", "Host", host, "Cookie", cookie)
+	testutil.Equal(t, "the status after a login", resp.StatusCode, http.StatusOK)
 }
 
 func TestShortenedKeysAppearNowhere(t *testing.T) {

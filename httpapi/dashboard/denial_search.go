@@ -36,10 +36,8 @@ func denialsPage(req *pageRequest) (any, error) {
 	}
 
 	// Only an empty result shows a mistake: keys can have spaces, and deleted policies keep their denials.
-	for _, field := range []string{"key", "tag"} {
-		if req.pasted(field) != req.FormValue(field) && req.mayMeanOther() {
-			return req.pageWith(field, req.pasted(field)), nil
-		}
+	if to := pageOfLikelyFilter(req, query); to != "" {
+		return to, nil
 	}
 	if req.CallerKey("key") != "" {
 		return req.pageOfCaller("key"), nil
@@ -48,6 +46,32 @@ func denialsPage(req *pageRequest) (any, error) {
 		return denialSearch{Form: form{Problem: req.Problem, field: "policy"}}, nil
 	}
 	return denialSearch{Table: t}, nil
+}
+
+// pageOfLikelyFilter returns the same search with its key or its tag trimmed or in a known case, or "".
+func pageOfLikelyFilter(req *pageRequest, query url.Values) redirect {
+	key, tag := query.Get("key"), query.Get("tag")
+	if !req.mayMeanOther() || key+tag == "" {
+		return ""
+	}
+	req, cancel := req.within(glanceTime) // unlike the denials, this needs a majority
+	defer cancel()
+	list, _ := policiesToCheck(req, "") // without policies, the search still covers recent takes and denials
+	meantKey, meantTag := trimPasted(key), trimPasted(tag)
+	if meantKey != "" {
+		s, _ := findKeys(req, meantKey, "", list)
+		meantKey = cmp.Or(s.spelling(meantKey, wholeKey), meantKey)
+	}
+	if meantKey != key {
+		return req.pageOfMeant("key", meantKey)
+	}
+	if meantTag != "" {
+		meantTag = cmp.Or(findTag(req, meantTag, list), meantTag)
+	}
+	if meantTag != tag {
+		return req.pageOfMeant("tag", meantTag)
+	}
+	return ""
 }
 
 // denialQuery returns the parameters of GET /v1/denials that the form asks for, or the form's mistake.

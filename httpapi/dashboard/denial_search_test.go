@@ -54,3 +54,16 @@ func TestTheDenialFilterShowsAMistakeBesideItsField(t *testing.T) {
 		wantWithout(t, page, "No denials found")
 	}
 }
+
+func TestTheDenialFilterTriesAnotherCase(t *testing.T) {
+	f := newFixture(t, 1, config.Config{})
+	f.take("shop/api", "{acme}k1", 3)
+	f.take("shop/api", "{acme}k1", 1)
+	for _, query := range []string{"key=User:42", "key=USER:42+", "tag=Acme", "tag={ACME}", "key={Acme}k1&tag=Acme"} {
+		page := f.open("/ui/denials?policy=shop/api&" + query)
+		wantInOrder(t, textOf(page), "You entered the", "daily had")
+		testutil.Contains(t, "the exact search", f.exactPage(page), "No denials found", `value="shop/api"`)
+	}
+	f.take("shop/api", "User:42", 1)
+	f.page("/ui/denials?key=User:42", "No denials found")
+}

@@ -58,6 +58,7 @@ func (f *fixture) send(request, form string, header ...string) (*http.Response, 
 	for i := 0; i < len(header); i += 2 {
 		req.Header.Set(header[i], header[i+1])
 	}
+	req.Host = req.Header.Get("Host")
 	resp, err := http.DefaultTransport.RoundTrip(req)
 	testutil.Must(f.t, err)
 	defer resp.Body.Close()

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -18,6 +17,9 @@ import (
 
 // maxPolicies limits how many policies a page searches for a key. Each costs a peek.
 const maxPolicies = 200
+
+// maxIdlePolicies limits how many policies get forms on a page only because they have plans.
+const maxIdlePolicies = 5
 
 // hasTraces reports whether the cluster shows that the key was used. A pool or an overflow bucket only shows that some
 // key was.
@@ -54,6 +56,7 @@ func (b *bucket) earnsCard(l layer) bool {
 type keyData struct {
 	Key       string
 	Buckets   []*bucket // those that need a card, and the one the visitor asked for
+	Idle      []string  // the policies that share a plan with those, beyond maxIdlePolicies
 	Unseen    []string  // the other policies
 	Unchecked int       // how many policies were not searched; see maxPolicies
 	Denials   denialTable
@@ -106,10 +109,10 @@ func keyPage(req *pageRequest) (any, error) {
 	trimmed := trimPasted(data.Key)
 	mayMeanTrimmed := mayMeanOther && trimmed != data.Key && trimmed != ""
 	if tag := tagOfPattern(data.Key); tag != "" && mayMeanOther {
-		return pageOfCustomer(tag, chosen), nil
+		return req.pageOfCustomer(tag), nil
 	}
 	if err := api.CheckKey(data.Key); err != nil && mayMeanTrimmed {
-		return req.pageWith("key", trimmed), nil
+		return req.pageOfMeant("key", trimmed), nil
 	} else if err != nil {
 		return nil, err
 	}
@@ -166,18 +169,24 @@ func keyPage(req *pageRequest) (any, error) {
 			b.isNamed(data.Key)
 	}
 	plans := plansOnOffer(data.Key, buckets)
+	idle := 0
 	for _, b := range buckets {
 		sharesPlan := slices.ContainsFunc(b.Plans(), func(plan string) bool { return plans[plan] })
 		switch {
-		case b.needsCard(), sharesPlan, b.Name == chosen && (!b.Anonymous || b.mayBeAnonymous()):
+		case b.needsCard(), b.Name == chosen && (!b.Anonymous || b.mayBeAnonymous()):
 			data.Buckets = append(data.Buckets, b)
+		case sharesPlan && idle < maxIdlePolicies:
+			idle++
+			data.Buckets = append(data.Buckets, b)
+		case sharesPlan:
+			data.Idle = append(data.Idle, b.Name)
 		case !b.Anonymous:
 			data.Unseen = append(data.Unseen, b.Name)
 		}
 	}
 	sortCards(data.Buckets, chosen)
 	if mayMeanTrimmed && !known {
-		return req.pageWith("key", trimmed), nil
+		return req.pageOfMeant("key", trimmed), nil
 	}
 	if caller := req.CallerKey("key"); caller != "" && mayMeanOther && !known && isKnown(req, caller, list) {
 		return req.pageOfCaller("key"), nil
@@ -211,11 +220,11 @@ func keyPage(req *pageRequest) (any, error) {
 func (d *keyData) pageOfSimilar(req *pageRequest, list api.PolicyList) redirect {
 	if d.Customer != nil {
 		if tag := findTag(req, d.Customer.Tag, list); tag != "" {
-			return pageOfCustomer(tag, "")
+			return req.pageOfCustomer(tag)
 		}
 	}
-	if key := d.Similar.spelling(d.Key, func(key string) string { return key }); key != "" && key != d.Key {
-		return redirect("/ui/key?" + url.Values{"key": {key}, "typed": {d.Key}}.Encode())
+	if key := d.Similar.spelling(d.Key, wholeKey); key != "" && key != d.Key {
+		return req.pageOfMeant("key", key)
 	}
 	return ""
 }

@@ -1,7 +1,6 @@
 package dashboard
 
 import (
-	"encoding/json"
 	"net/http"
 	"net/url"
 	"time"
@@ -11,6 +10,7 @@ import (
 )
 
 // refundKey applies the refund in a form. It returns what the next page should report, and the changes to the bill.
+// The changes are nil if they are unknown, and empty if there were none.
 func refundKey(req *pageRequest, target api.KeyRequest) (done string, changes []describe.BillChange, err error) {
 	refund := api.RefundRequest{
 		Policy: target.Policy, Key: target.Key, Anonymous: target.Anonymous,
@@ -29,12 +29,7 @@ func refundKey(req *pageRequest, target api.KeyRequest) (done string, changes []
 	switch {
 	case x != nil && ignoresRefunds(x) && res.Refunded == 0 && changes == nil:
 		done = "refund-ignored"
-	case changes != nil:
-		done = "refund"
-		for i := 0; x != nil && i < len(changes); i++ {
-			changes[i].Unit = unitOf(x.Terms, changes[i].Limit)
-		}
-	case res.Refunded == *refund.Cost:
+	case changes != nil, res.Refunded == *refund.Cost:
 		done = "refund"
 	case !isAllKnown:
 		done = "refund-unmeasured"
@@ -42,6 +37,9 @@ func refundKey(req *pageRequest, target api.KeyRequest) (done string, changes []
 		done = "refunded-nothing"
 	default:
 		done = "refunded-less"
+	}
+	if known && changes == nil {
+		changes = []describe.BillChange{}
 	}
 	return done, changes, nil
 }
@@ -61,12 +59,4 @@ func (req *pageRequest) usageOf(target api.KeyRequest) (list *api.UsageList) {
 		return nil
 	}
 	return list
-}
-
-// BillChanges returns what the refund that has led to this page has changed.
-func (req *pageRequest) BillChanges() (changes []describe.BillChange) {
-	if json.Unmarshal([]byte(req.FormValue("bill")), &changes) != nil {
-		return nil
-	}
-	return changes
 }

@@ -136,3 +136,39 @@ func TestTheUsagePageLeadsToTheTokensFromBeforeANewBillingDay(t *testing.T) {
 	}
 	testutil.Equal(t, "the download that the page offers", s.billed(html.UnescapeString(link[1])), 907)
 }
+
+func TestARefundWithoutEffectSaysThatTheBillIsUnchanged(t *testing.T) {
+	const page, unchanged = "/ui/key?policy=bill&key=acme", "The billed usage didn't change."
+	s := newBillingSite(t, billedMonth)
+	wantInOrder(t, textOf(s.visit(page, "action=refund&cost=5")), "had none to get back. "+unchanged)
+	s.visit(page, "action=access&access=allow")
+	wantInOrder(t, textOf(s.visit(page, "action=refund&cost=5")), "enforcement is off. "+unchanged)
+
+	withoutUsage := http.NewServeMux()
+	withoutUsage.Handle("/", s.pages)
+	withoutUsage.Handle("/v1/usage", http.NotFoundHandler())
+	s.pages = dashboardOver(withoutUsage)
+	text := textOf(s.visit(page, "action=refund&cost=5"))
+	wantInOrder(t, text, "enforcement is off.")
+	wantWithout(t, text, unchanged)
+}
+
+func TestALinkCannotPutTextIntoANotice(t *testing.T) {
+	s := newBillingSite(t, billedMonth)
+	for _, query := range []string{
+		`done=refund&bill=[{"Limit":"call-us"}]`,
+		`done=refund&bill=[{"Limit":"month","Unit":"call-us","From":5}]`,
+		`done=call-us`, `typed_key=call-us`, `typed_key={acme}call-us`, `typed_tag=call-us`,
+		`replaced={"kind":"call-us"}`, `replaced={"action":"call-us"}`, `replaced={"plan":"call-us"}`,
+		`replaced={"kind":"boost","limits":[{"name":"month","stated":"call-us"}]}`,
+		`replaced={"kind":"boost","limits":[{"name":"call-us","rate":1}]}`,
+		`replaced={"kind":"boost","limits":[{"name":"month","unit":"call-us"}]}`,
+		`replaced={"kind":"boost","limits":[{"name":"month","headroom":"call-us"}]}`,
+	} {
+		for _, page := range []string{"/ui/key?key=acme&policy=bill&", "/ui/customer?tag=acme&policy=bill&"} {
+			if strings.Contains(textOf(s.visit(page+query, "")), "call-us") {
+				t.Errorf("%s shows the link's text", page+query)
+			}
+		}
+	}
+}

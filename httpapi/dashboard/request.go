@@ -28,6 +28,7 @@ type pageRequest struct {
 	Status  clusterStatus // empty until the visitor is authorized
 
 	PoliciesMayBeOld bool // the page lists policies that the catalog's leader hasn't confirmed
+	IsHostRefused    bool // by the check for DNS rebinding
 
 	api         http.Handler
 	searchUsage SearchUsage
@@ -54,6 +55,11 @@ func (d *dashboard) authorize(req *pageRequest) error {
 	req.identity = identity
 	if d.guard.AuthEnabled() {
 		req.Token = identity.Token
+	} else if err != nil && api.AsProblem(err).Code == api.Forbidden { // the API's advice is for programs
+		req.IsHostRefused = true
+		return api.NewProblem(api.Forbidden, "this cluster doesn't require access tokens, so the dashboard "+
+			"refuses the host name %.100q to protect against DNS rebinding. Open it by IP address, as localhost "+
+			"or under the name in the node's --http-advertise, or log in with a valid access token", req.Host)
 	}
 	return err
 }

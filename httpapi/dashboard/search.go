@@ -135,6 +135,8 @@ func (s *search) spelling(text string, partOf func(key string) string) string {
 	return ""
 }
 
+func wholeKey(key string) string { return key }
+
 func shortestFirst(a, b [2]string) int {
 	return cmp.Or(cmp.Compare(len(a[0]), len(b[0])), slices.Compare(a[:], b[:]))
 }
