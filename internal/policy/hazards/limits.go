@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // Counts of a shorter period than this are soon gone anyway, so an edit may refill them.
@@ -18,10 +19,8 @@ func lasts(l api.Limit, period api.Duration) bool { return l.Per == api.Month ||
 
 // matters reports whether a limit's counts are worth protecting: it is billed, or enforced over at least a period.
 func matters(l api.Limit, period api.Duration) bool {
-	return isBilled(l) || lasts(l, period) && l.Enforcement != api.EnforcementShadow
+	return policy.IsBilled(l) || lasts(l, period) && l.Enforcement != api.EnforcementShadow
 }
-
-func isBilled(l api.Limit) bool { return l.Keep > 0 || l.Credits }
 
 // automaticName matches the names that a limit gets from its position in a list.
 var automaticName = regexp.MustCompile(`^(default|pool|(limit|pool)-\d+)$`)
@@ -73,7 +72,7 @@ func endedBilling(policyName string, old, next []api.Limit) (list []Hazard) {
 	for i, l := range successors(old, next) {
 		name := old[i].Name
 		switch {
-		case l == nil && isBilled(old[i]):
+		case l == nil && policy.IsBilled(old[i]):
 			list = append(list, hazard("policy %s would lose its billed limit %q, so later tokens would be missing "+
 				"from bills; to stop only the denials, give it a very high rate", policyName, name))
 		case l == nil:

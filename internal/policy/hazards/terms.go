@@ -160,7 +160,7 @@ func ofChange(stored Stored, id api.OverrideID, old, change api.Limit) []Hazard 
 	case !isValid || losesNumber:
 		return invalid("the change doesn't fit this limit of %s: %s; use that algorithm's fields, "+
 			"or write the whole limit", id, describe.Limits([]api.Limit{old}))
-	case isBilled(old) && (next.Algorithm != old.Algorithm || next.Per != old.Per):
+	case policy.IsBilled(old) && (next.Algorithm != old.Algorithm || next.Per != old.Per):
 		return []Hazard{hazard("%s would lose its billed quota (%s), because the change has another period or "+
 			"algorithm; omit both, or add a limit with another name", id, describe.Limits([]api.Limit{old}))}
 	case losesQuota:
