@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/internal/wire/formats"
@@ -75,7 +76,7 @@ func checkNoLockout(req *pageRequest, limits []api.Limit) error {
 			continue
 		}
 		advice := "enter the period's last day and make the change anyway"
-		if isBilled(l) {
+		if policy.IsBilled(l) {
 			advice = "choose to end with the billing period"
 		}
 		if l.Credits {

@@ -53,9 +53,7 @@ func (b *bucket) Plans() []string {
 }
 
 // Renews reports whether the policy has a billing period, at whose end an override can expire.
-func (b *bucket) Renews() bool { return slices.ContainsFunc(b.policy.Limits, isBilled) }
-
-func isBilled(l api.Limit) bool { return l.Keep > 0 || l.Credits }
+func (b *bucket) Renews() bool { return policy.IsBilled(b.policy.Limits...) }
 
 // IsMonthly reports whether a plan can have a billing day.
 func (b *bucket) IsMonthly() bool {
