@@ -92,19 +92,22 @@ func testAHangUpFreesNoPermitWhileTheApplicationWorks(t *testing.T, h home) {
 	h.mustPut(t, "workers", "limits: [{algorithm: concurrency, max: 1}]")
 	steps := make(chan string)
 	c := proxy.Config{Policies: []string{"workers"}}
-	p := startProxied(t, h.url, c, func(_ http.ResponseWriter, r *http.Request) {
+	p := startProxied(t, h.url, c, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/export" {
 			steps <- "began"
-			<-r.Context().Done()
-			steps <- "noticed the hang-up"
-			steps <- "finished"
+			select {
+			case steps <- "finished":
+			case <-r.Context().Done(): // uvicorn and Node.js close the connection too, and keep working
+				conn, _, _ := http.NewResponseController(w).Hijack()
+				conn.Close()
+				steps <- "finished"
+			}
 		}
 	})
 	conn := dial(t, p.addr, "GET /export HTTP/1.1\r\nHost: h\r\n\r\n")
 	<-steps
 	conn.Close()
-	<-steps
-	for range 3 {
+	for range 50 {
 		p.want(t, "GET /", 429)
 	}
 	<-steps

@@ -46,9 +46,14 @@ func newTransport(network, address string) *transport {
 func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	x := exchangeOf(r)
 	x.filterInterimResponses(r)
+	if x.holdsPermit() {
+		return t.sendDespiteHangUp(r)
+	}
+	return t.send(r)
+}
+
+func (t *transport) send(r *http.Request) (*http.Response, error) {
 	switch {
-	case x.holdsPermit():
-		return sendDespiteHangUp(t.once, r)
 	case logsInConnection(r), r.Method == http.MethodHead: // uWSGI may send a body, which would answer the next request
 		return t.once.RoundTrip(r)
 	case canRepeat(r) || t.missingProofs.Load() <= 0:
@@ -58,7 +63,7 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		return t.once.RoundTrip(r)
 	}
 	res, err := t.pool.RoundTrip(r)
-	if err != nil && !x.isVisitorsFault() { // another server may have replaced the application
+	if err != nil && !exchangeOf(r).isVisitorsFault() { // another server may have replaced the application
 		t.missingProofs.Store(proofsAfterDoubt)
 	}
 	return res, err
