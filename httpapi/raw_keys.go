@@ -49,7 +49,8 @@ func (f *keyFinder) refusal(p *catalogfsm.Policy, key string, isRemoval bool) *h
 		return nil
 	}
 	if isRemoval || !isRaw {
-		if found, err := f.hasRecord(p, key, true); found || err != nil || f.hasGrants(p, key) {
+		found, err := f.hasRecord(p, key, true)
+		if found || err != nil || isRemoval && f.hasGrants(p, key) {
 			return nil
 		}
 	}

@@ -144,6 +144,14 @@ func TestWhatIsStoredUnderARawKeyCanBeRemoved(t *testing.T) {
 		importOf("d", 2), importOf("d", 0), keyEdit("unblock", "e", ""))
 }
 
+func TestAVoidedGrantDoesNotAdmitARawKey(t *testing.T) {
+	node := newTestNode(t)
+	node.mustEdit(paidPolicy(""), grantTo(rawKey, 2), grantTo(keyhash.Of(rawKey), 2),
+		keyEdit("credits/void", rawKey, `,"id":"g2"`))
+	wantProblem(t, node.edit(grantTo(rawKey, 3), ""), api.InvalidRequest, "--secret")
+	wantProblem(t, node.edit(banOf(rawKey), ""), api.NeedsForce, "--secret")
+}
+
 func TestAnImportWithARawKeyChangesNothing(t *testing.T) {
 	node := newTestNode(t)
 	node.mustEdit(paidPolicy(`"secret:K","address"`))
