@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -72,6 +73,7 @@ func TestMovingToHashedKeysChangesNoAllowanceAndNoBill(t *testing.T) {
 		"sk_leaving":            {`set "plan":"pro","until":"renewal","then":{"plan":"metered"}`, contract, "take 1"},
 		"sk_banned":             {`set "plan":"pro"`, "take 1", `set "action":"ban"`},
 		"sk_denied":             {"take 1", `set "action":"deny","ttl":"24h"`},
+		"sk_in_git":             {`set "plan":"pro","from_file":true`},
 		"sk_exempt":             {"take 2", `set "action":"allow"`},
 		strings.Repeat("a", 32): {"credit 3", "take 6"},
 		strings.Repeat("b", 32): {`set "action":"ban"`},
@@ -121,13 +123,18 @@ func TestMovingToHashedKeysChangesNoAllowanceAndNoBill(t *testing.T) {
 	mustStop("match no hash", "copy", "moved", "--keys", ".*")
 	send("DELETE", "/v1/policies/moved/overrides?key=sk_free_*", `{}`)
 	runTwice("copy")
+	send("DELETE", "/v1/policies/moved/overrides?key=*&action=ban", `{}`)
+	takeFromAll()
+	mustStop("out of date", "copy", "moved")
+	runTwice("undo")
+	mustStop("too late", "finish", "moved")
+	testutil.Must(t, os.Remove(filepath.Join(dir, "hash-keys-moved.json")))
+	runTwice("copy")
 	mustStop("still has header:", "finish", "moved")
-	_, err = request(c.nodes[0], rootToken, "PUT", "/v1/policies/moved", json.RawMessage(withCheck("secret")), nil)
-	testutil.Contains(t, "the refusal, for sk_just_reset alone", fmt.Sprint(err),
-		`"detail":"the new check.key of policy moved would leave behind the usage of 1 raw key;`)
-	send("PUT", "/v1/policies/moved?force=true", withCheck("secret"))
+	send("PUT", "/v1/policies/moved", withCheck("secret")) // without force
 	takeFromAll()
 	runTwice("finish")
+	mustStop("too late", "undo", "moved")
 	runTwice("copy")
 
 	bill := func(policy string, keys ...string) (sum api.Usage) {
@@ -148,7 +155,8 @@ func TestMovingToHashedKeysChangesNoAllowanceAndNoBill(t *testing.T) {
 		c.must(t, "POST", "/v1/explain?include=kinds", map[string]string{"policy": policy, "key": key}, &x)
 		for o := x.Override; o != nil; o = o.Then {
 			if o.Kind != api.KindBoost { // the script adds some
-				list = append(list, fmt.Sprint(o.Kind, o.Plan, o.StartsOn, o.Action, o.Limits, o.ExpiresInMS > 0))
+				expires := o.ExpiresInMS > 0
+				list = append(list, fmt.Sprint(o.Kind, o.Plan, o.StartsOn, o.Action, o.Limits, expires, o.FromFile))
 			}
 		}
 		return list
@@ -175,4 +183,23 @@ func TestMovingToHashedKeysChangesNoAllowanceAndNoBill(t *testing.T) {
 			t.Errorf("a grant has lost its reason, or is still unspent: %+v", g)
 		}
 	}
+}
+
+func TestAHeldPermitDoesNotStopTheMoveToHashedKeys(t *testing.T) {
+	t.Parallel()
+	python := needPython(t)
+	testutil.DependOn(t, hashKeysScript)
+	script, err := filepath.Abs(hashKeysScript)
+	testutil.Must(t, err)
+	c := startCluster(t, 1, false)
+	const limits = `{"limits":[{"name":"open","algorithm":"concurrency","max":2},{"name":"year","rate":9,"per":"8760h"}]}`
+	c.must(t, "PUT", "/v1/policies/p", json.RawMessage(limits), nil)
+	c.must(t, "POST", "/v1/permits", map[string]string{"policy": "p", "key": "sk_1"}, nil)
+	dir, env := t.TempDir(), []string{"RLSTORE_ENDPOINTS=" + c.nodes[0].URL(), "RLSTORE_TOKEN=" + rootToken}
+	mustRun(t, dir, env, python, script, "copy", "p")
+	mustRun(t, dir, env, python, script, "finish", "p")
+	var list api.UsageList
+	c.must(t, "GET", "/v1/usage?policy=p&key="+keyhash.Of("sk_1"), nil, &list)
+	testutil.Equal(t, "the rows of the hash", len(list.Usage), 1)
+	testutil.Equal(t, "its usage", list.Usage[0].Used, 1)
 }

@@ -1,6 +1,6 @@
 """Moves a policy's overrides, credits and usage from raw keys to their hashes. README.md has the steps.
 
-`copy` bans all keys, reads their state once, and saves every request of both steps in a file. A repeated step only
+`copy` bans all keys, reads their state once, and saves the requests of all steps in a file. A repeated step only
 sends what is left in that file, so it never computes anything from half-moved data.
 """
 
@@ -26,13 +26,14 @@ Json = dict[str, Any]
 Phase = list[Json]  # requests that are safe to repeat until the next phase begins
 
 FREEZE = {"key": "*", "action": "ban", "reason": "moving to hashed keys"}
+LAYERS_FORMAT = 11
 BATCH = 1000  # overrides or rows per request
 MAX_ROWS = 100_000  # of a usage listing
 ENDPOINT = os.environ.get("RLSTORE_ENDPOINTS", "").split(",")[0].strip().rstrip("/")
 TLS = ssl.create_default_context(cafile=os.environ.get("RLSTORE_TLS_CA") or None)
 
 
-def send(method: str, path: str, body: Json | None = None, **query: object) -> Json:
+def send(method: str, path: str, body: Json | None = None, may_be_absent: bool = False, **query: object) -> Json:
     url = ENDPOINT + path + ("?" + urllib.parse.urlencode(query) if query else "")
     headers = {"Content-Type": "application/json"}
     if token := os.environ.get("RLSTORE_TOKEN"):
@@ -42,6 +43,8 @@ def send(method: str, path: str, body: Json | None = None, **query: object) -> J
         with urllib.request.urlopen(request, timeout=60, context=TLS) as response:
             answer: Json = json.load(response)
     except OSError as error:
+        if may_be_absent and isinstance(error, urllib.error.HTTPError) and error.code == 404:
+            return {}
         detail = error.read().decode() if isinstance(error, urllib.error.HTTPError) else error
         sys.exit(f"{method} {path} failed, so repeat this step: {detail}")
     if problem := answer.get("errors") or answer.get("incomplete"):
@@ -62,13 +65,21 @@ def names_addresses(key: str) -> bool:
     return True
 
 
+def header_sources(doc: Json) -> list[str]:
+    return [source for source in doc.get("check", {}).get("key", []) if source.startswith(("header:", "secret:"))]
+
+
+def is_ban_of_all(override: Json) -> bool:
+    return bool(override["key"] == "*" and override.get("action") == "ban")
+
+
 def batches(items: list[Json]) -> Iterator[list[Json]]:
     return (items[i : i + BATCH] for i in range(0, len(items), BATCH))
 
 
 def layers(override: Json) -> list[Json]:
     """Returns the writes that rebuild an override, from the lowest layer up."""
-    fields = ("plan", "starts_on", "limits", "action", "until", "reason")
+    fields = ("plan", "starts_on", "limits", "action", "until", "reason", "from_file")
     write: Json = {f: override[f] for f in fields if f in override}
     if "expires_in_ms" in override and "until" not in override:
         write["ttl"] = f"{override['expires_in_ms'] // 1000 + 1}s"
@@ -86,6 +97,7 @@ class Policy:
         self.path = f"/v1/policies/{name}"
         self.doc = send("GET", self.path)
         self.overrides: list[Json] = []
+        self.undo: list[Phase] = []  # in the order of the copies
         after: Json = {}
         while True:
             page = send("GET", self.path + "/overrides", include="kinds", **after)
@@ -98,7 +110,9 @@ class Policy:
         usage = send("GET", "/v1/usage", policy=name, limit=MAX_ROWS)
         if usage["total"] > len(usage["usage"]):
             sys.exit(f"the policy has more than {MAX_ROWS} usage rows, which this script can't list")
-        self.rows = {(u["key"], u["limit_name"]): u for u in usage["usage"] if not u.get("overflow")}
+        permits = {limit["name"] for limit in self.doc["limits"] if limit["algorithm"] == "concurrency"}
+        rows = [u for u in usage["usage"] if not u.get("overflow") and u["limit_name"] not in permits]
+        self.rows = {(u["key"], u["limit_name"]): u for u in rows}
         self.raw = self.raw_keys(args)
 
     def raw_keys(self, args: argparse.Namespace) -> set[str]:
@@ -112,11 +126,11 @@ class Policy:
         keys -= patterns | {hash_of(key) for key in keys}
         if args.keys:
             return {key for key in keys if re.fullmatch(args.keys, key)}
+        advice = "pass a regular expression for the raw API keys, such as --keys 'sk_.*'"
+        if len(header_sources(self.doc)) > 1:
+            sys.exit(f"the policy's keys come from several headers; {advice}")
         if any(re.fullmatch("[0-9a-f]{32}", key) for key in keys):
-            sys.exit(
-                "some keys have 32 hex digits, so they may be raw keys or hashes; "
-                "pass a regular expression for the raw ones, such as --keys 'sk_.*', or --keys '.*' if all are raw"
-            )
+            sys.exit(f"some keys have 32 hex digits, and may be hashes already, as for a long JWT; {advice}")
         return keys
 
     def explain(self, key: str) -> Json:
@@ -140,7 +154,7 @@ class Policy:
         """Returns the phases that copy, and the one that removes. A hash keeps the override or ban that it has."""
         taken = {(o["key"], o.get("action") == "ban") for o in self.overrides}
         rounds: dict[int, list[Json]] = {}  # a request can write only one layer of a key
-        removals = []
+        removals, copies = [], []
         for o in self.overrides:
             if o["key"] not in self.raw:
                 continue
@@ -148,21 +162,27 @@ class Policy:
             removals.append({"key": o["key"], **({"action": "ban"} if is_ban else {"kind": "plan"})})
             if (key, is_ban) not in taken:
                 taken.add((key, is_ban))
+                copies.append({**removals[-1], "key": key})
                 for depth, write in enumerate(layers(o)):
                     rounds.setdefault(depth, []).append({"key": key, **write})
+        self.undo.append(self.edits("delete", copies))
         return [self.edits("put", writes) for writes in rounds.values()], self.edits("delete", removals)
 
     def move_credits(self) -> tuple[Phase, Phase]:
         """Returns the requests that add each balance to the hash, and those that void the original."""
-        taken = {(g["key"], g["id"]) for g in self.grants}
-        adds, voids = [], []
+        existing = {(g["key"], g["id"]): g for g in self.grants}
+        adds, voids, undo = [], [], []
         for g in self.grants:
             if g["key"] not in self.raw or not g["remaining"]:
                 continue
             key, fields = hash_of(g["key"]), {f: g[f] for f in ("id", "reason", "expires_at") if g[f]}
-            if (key, g["id"]) not in taken:
+            while existing.get((key, fields["id"]), {}).get("voided"):  # by 'undo', and an ID works only once
+                fields["id"] += "+"
+            if (key, fields["id"]) not in existing:
                 adds.append(self.post("/v1/credits", g["expires_at"], key=key, amount=g["remaining"], **fields))
+                undo.append(self.post("/v1/credits/void", None, key=key, id=fields["id"]))
             voids.append(self.post("/v1/credits/void", None, key=g["key"], id=g["id"]))
+        self.undo.append(undo)
         return adds, voids
 
     def move_usage(self) -> tuple[Phase, Phase]:
@@ -205,6 +225,8 @@ class Policy:
                     boost["limits"].append({"name": name, "rate": max(0, allowances[name] - spent + moved)})
                     boost["reason"] = "tokens used before the key was hashed"
                     print(f"note: a boost lowers limit {name} of {hashed} by {spent - moved} for {ttl}")
+        earlier = [{**u, "used": self.rows.get(target, {}).get("used", 0)} for target, u in raised.items()]
+        self.undo.append(self.imports(earlier) + self.edits("delete", [{"key": k, "kind": "boost"} for k in boosts]))
         return self.imports(list(raised.values())) + self.edits("put", list(boosts.values())), self.imports(lowered)
 
     def plan(self) -> dict[str, list[Phase]]:
@@ -213,7 +235,8 @@ class Policy:
         charges, discharges = self.move_usage()
         thaw = self.edits("delete", [{"key": "*", "action": "ban"}])
         # Rows are lowered before a removal changes their billing day.
-        return {"copy": [*copies, charges, adds], "finish": [discharges, voids, removals, thaw]}
+        finish = [discharges, voids, removals, thaw]
+        return {"copy": [*copies, charges, adds], "finish": finish, "undo": [*reversed(self.undo), thaw]}
 
 
 def movable(row: Json, spent: int, allowance: int) -> int:
@@ -234,13 +257,14 @@ def freeze(args: argparse.Namespace) -> None:
     policy = Policy(args.policy, args)
     if policy.doc["mode"] != "strict" or policy.explain("0" * 32)["enforcement"] != "enforce":
         sys.exit("the move needs mode: strict and enforcement: enforce, or takes would continue during it")
-    bans_of_all = [o for o in policy.overrides if o["key"] == "*" and o.get("action") == "ban"]
-    if any(ban.get("reason") != FREEZE["reason"] for ban in bans_of_all):
+    if send("GET", "/v1/cluster")["format"]["active"] < LAYERS_FORMAT:
+        sys.exit("the move needs layered overrides; first run 'rlstore cluster finalize-upgrade'")
+    if any(is_ban_of_all(o) and o.get("reason") != FREEZE["reason"] for o in policy.overrides):
         sys.exit("the policy has a ban of *, which the last step would lift; lift it first")
     if policy.doc.get("pool") and not args.ignore_patterns:
         sys.exit("the policy has a pool, which hashes can't share by tag; to move anyway, pass --ignore-patterns")
     send("PATCH", policy.path + "/overrides", {"put": [FREEZE]}, force="true")
-    print(f"a ban of * denies all keys of {policy.name} until 'finish'")
+    print(f"a ban of * denies all keys of {policy.name} until 'finish' or 'undo'")
     time.sleep(1)  # for the takes that are under way
 
 
@@ -250,9 +274,27 @@ def save(file: Path, plan: dict[str, list[Phase]]) -> None:
     draft.replace(file)
 
 
+def check_order(step: str, plan: dict[str, list[Phase]], name: str) -> None:
+    """Exits if the step would act on state that has changed since the plan was made."""
+    if step not in plan:
+        sys.exit(f"it is too late for '{step}'; complete the last step, and delete the file to start again")
+    if step == "undo" or len(plan["finish"]) <= 1:  # at most the ban is left
+        return
+    bans = send("POST", "/v1/explain", {"policy": name, "key": "0" * 32}).get("bans", [])
+    if not any(is_ban_of_all(ban) for ban in bans) and "undo" in plan:
+        sys.exit("the ban of * was lifted, so the copies are out of date; run 'undo', and start again")
+    if step == "finish":
+        if plan["copy"]:
+            sys.exit("run 'copy' to its end first")
+        sources = header_sources(send("GET", f"/v1/policies/{name}"))
+        if sources and all(source.startswith("header:") for source in sources):
+            sys.exit("the policy's check still has header:, so callers would lose everything; change it to secret:")
+        time.sleep(2)  # Envoy's service takes a second to see the new check
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description="Move a policy's raw keys to their hashes. See README.md.")
-    parser.add_argument("step", choices=["copy", "finish"])
+    parser.add_argument("step", choices=["copy", "finish", "undo"])
     parser.add_argument("policy")
     parser.add_argument("--keys", metavar="REGEX", help="move only the keys that match")
     parser.add_argument("--ignore-patterns", action="store_true", help="proceed although patterns and pools can't move")
@@ -264,25 +306,26 @@ def main() -> None:
     if args.step == "copy" and not file.exists():
         freeze(args)
         save(file, Policy(args.policy, args).plan())
-    plan = json.loads(file.read_text()) if file.exists() else None
-    if plan is None or (args.step == "finish" and plan["copy"]):
-        sys.exit("run 'copy' to its end first, in this directory")
-    if args.step == "finish" and plan["finish"]:
-        sources = send("GET", f"/v1/policies/{args.policy}").get("check", {}).get("key", [])
-        if {source.partition(":")[0] for source in sources} & {"header", "secret"} == {"header"}:
-            sys.exit("the policy's check still has header:, so callers would lose everything; change it to secret:")
+    if not file.exists():
+        sys.exit("run 'copy' first, in this directory")
+    plan = json.loads(file.read_text())
+    check_order(args.step, plan, args.policy)
+    for step in {"copy": [], "finish": ["undo"], "undo": ["copy", "finish"]}[args.step]:
+        plan.pop(step, None)
+    save(file, plan)
 
     phases = plan[args.step]
     while phases:
         for request in phases[0]:
             ends = request.get("ends")
             if not ends or time.time() < datetime.fromisoformat(re.sub(r"(\.\d+)?Z", "+00:00", ends)).timestamp():
-                send(request["method"], request["path"], request["body"])
+                send(request["method"], request["path"], request["body"], may_be_absent=args.step == "undo")
             elif args.step == "finish":
                 print(f"warning: the window that ended at {ends} has the moved tokens twice; bill only its raw rows")
         del phases[0]
         save(file, plan)
-    print("now switch to hashes, and run 'finish'" if plan["finish"] else f"done; delete {file}, which has raw keys")
+    is_halfway = plan.get("finish")
+    print("now switch to hashes, and run 'finish'" if is_halfway else f"done; delete {file}, which has raw keys")
 
 
 if __name__ == "__main__":
