@@ -136,9 +136,13 @@ func nodeProblems(c *api.Cluster) (list []string) {
 			silent = append(silent, n.ID)
 		}
 	}
+	loss := "the cluster has lost its majority: "
+	if 2*len(down) < len(c.Nodes) && c.ReplicationFactor != "" {
+		loss = "some shards have lost their majority: "
+	}
 	switch awaited := awaitedNodes(c); {
 	case LostMajority(c) && mayBeOutdated(c) && len(down) > 0:
-		list = []string{"the cluster has lost its majority: " + askToRestart(down, silent)}
+		list = []string{loss + askToRestart(down, silent)}
 	case len(awaited) > 0 && !slices.ContainsFunc(awaited, func(id string) bool { return AwaitsApproval(c, id) }):
 		list = []string{fmt.Sprintf("the cluster is waiting for %s, because the other nodes may lack the last takes. "+
 			"Start %s, and the cluster resumes automatically. If you can't, stop all nodes and run 'rlstore recover'; "+
@@ -150,7 +154,7 @@ func nodeProblems(c *api.Cluster) (list []string) {
 		list = []string{"the nodes are looking for the best log, because most of them may have lost the end of " +
 			"theirs. If this takes more than a minute, see 'rlstore recover --help'."}
 	case LostMajority(c):
-		list = []string{"the cluster has lost its majority: " + adviseOnLostMajority(c, down, silent)}
+		list = []string{loss + adviseOnLostMajority(c, down, silent)}
 	default:
 		list = adviseOnSilentNodes(c, silent)
 	}

@@ -32,6 +32,9 @@ func TestAssessNamesWhatIsWrong(t *testing.T) {
 	rejected, expired := fakeCluster(3, withLeader, "n2"), fakeCluster(3, withLeader)
 	joining, needed := fakeCluster(4, withLeader, "n4"), fakeCluster(3, withLeader)
 	needed.Shards[1].Members[2].Voter = false
+	partial := fakeCluster(5, withLeader, "n4", "n5")
+	partial.ReplicationFactor = "3"
+	partial.Shards[1] = api.ShardStatus{ID: 1, Members: partial.Shards[1].Members[2:]}
 	for i := range joining.Shards {
 		joining.Shards[i].Members[3].Voter = false
 	}
@@ -70,6 +73,7 @@ func TestAssessNamesWhatIsWrong(t *testing.T) {
 		{followersFull, "unhealthy: n2 needs attention: its disk is full.\nn3 needs attention"},
 		{followerFull, "degraded: n2 needs attention: its disk is full.\n"},
 		{wiped, "unhealthy: the cluster has lost its majority: n2 and n3 restarted without any data"},
+		{partial, "unhealthy: some shards have lost their majority: n4 and n5 are not responding."},
 		{oneWiped, "degraded: n2 restarted without any data. Check its --data-dir. If the data is lost, " +
 			"run 'rlstore cluster replace n2'.\nn3 is not"},
 		{needed, "degraded: n3 has just joined"},
