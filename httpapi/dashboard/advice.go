@@ -83,7 +83,7 @@ func checkNoLockout(req *pageRequest, limits []api.Limit) error {
 			advice = "use Add credits instead, or " + advice
 		}
 		return fieldError(api.NeedsForce, "rate."+l.Name, "what the key has used still counts after the end date, "+
-			"so it could be locked out for the rest of its period; %s", advice)
+			"so it could be locked out for the rest of its period; %s. For a contract, clear the date", advice)
 	}
 	return nil
 }

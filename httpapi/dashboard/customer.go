@@ -83,7 +83,7 @@ func customerPage(req *pageRequest) (any, error) {
 	c, err := findCustomer(req, tag, list, searchTime)
 	if err == nil && len(c.found) == 0 && req.mayMeanOther() {
 		meant := trimPasted(tag)
-		if req.pastedName("policy") == "" {
+		if req.pastedName("policy") == "" && len(c.Unfinished) == 0 { // a second search would time out too
 			meant = cmp.Or(findTag(req, meant, list), meant)
 		}
 		if meant != tag {
@@ -126,18 +126,42 @@ func (c *customer) loadAccounts(req *pageRequest, pattern string, list api.Polic
 	for id := range c.found {
 		isShown[id[1]] = true
 	}
-	idle := 0
+	plans := map[string]bool{} // of the policies that know the customer
+	var others []*bucket
 	for _, b := range accounts {
+		if !isShown[b.Name] && !b.isNamed(pattern) {
+			others = append(others, b)
+			continue
+		}
+		c.Accounts = append(c.Accounts, b)
+		for _, plan := range b.Plans() {
+			plans[plan] = true
+		}
+	}
+	c.addIdleAccounts(others, plans)
+}
+
+// addIdleAccounts shows a few of the policies without a record of the customer, which leaves no trace in a short limit
+// while it is idle. Those with one of the customer's plans on offer come first.
+func (c *customer) addIdleAccounts(accounts []*bucket, plans map[string]bool) {
+	rank := func(b *bucket) int {
+		if slices.ContainsFunc(b.Plans(), func(plan string) bool { return plans[plan] }) {
+			return 0
+		}
+		return 1
+	}
+	slices.SortStableFunc(accounts, func(a, b *bucket) int { return rank(a) - rank(b) })
+	room := maxIdlePolicies
+	for _, b := range accounts {
+		hasPlans := len(b.Plans()) > 0
 		switch {
-		case isShown[b.Name], b.isNamed(pattern), b.Problem != nil:
+		case room > 0 && (hasPlans || b.Problem != nil):
+			room--
 			c.Accounts = append(c.Accounts, b)
-		case len(b.Plans()) == 0:
-			c.Unseen = append(c.Unseen, b.Name)
-		case idle < maxIdlePolicies: // an idle customer leaves no trace in a short limit
-			idle++
-			c.Accounts = append(c.Accounts, b)
-		default:
+		case hasPlans && b.Problem == nil:
 			c.Idle = append(c.Idle, b.Name)
+		default:
+			c.Unseen = append(c.Unseen, b.Name)
 		}
 	}
 }

@@ -48,7 +48,8 @@ func denialsPage(req *pageRequest) (any, error) {
 	return denialSearch{Table: t}, nil
 }
 
-// pageOfLikelyFilter returns the same search with its key or its tag trimmed or in a known case, or "".
+// pageOfLikelyFilter returns the same search with its key or its tag trimmed or in a known case, or with
+// a customer's name moved from the key to the tag. It returns "" if there is no likelier search.
 func pageOfLikelyFilter(req *pageRequest, query url.Values) redirect {
 	key, tag := query.Get("key"), query.Get("tag")
 	if !req.mayMeanOther() || key+tag == "" {
@@ -60,7 +61,14 @@ func pageOfLikelyFilter(req *pageRequest, query url.Values) redirect {
 	meantKey, meantTag := trimPasted(key), trimPasted(tag)
 	if meantKey != "" {
 		s, _ := findKeys(req, meantKey, "", list)
-		meantKey = cmp.Or(s.spelling(meantKey, wholeKey), meantKey)
+		known := s.spelling(meantKey, wholeKey)
+		if customer := s.spelling(meantKey, tagOf); known == "" && customer != "" && tag == "" {
+			filters := req.URL.Query()
+			filters.Del("key")
+			filters.Set("tag", customer)
+			return redirect(req.URL.Path + "?" + filters.Encode())
+		}
+		meantKey = cmp.Or(known, meantKey)
 	}
 	if meantKey != key {
 		return req.pageOfMeant("key", meantKey)

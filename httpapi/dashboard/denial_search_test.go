@@ -64,6 +64,7 @@ func TestTheDenialFilterTriesAnotherCase(t *testing.T) {
 		wantInOrder(t, textOf(page), "You entered the", "daily had")
 		testutil.Contains(t, "the exact search", f.exactPage(page), "No denials found", `value="shop/api"`)
 	}
+	testutil.Contains(t, "a tag as the key", f.open("/ui/denials?key=Acme"), `name="tag" value="acme"`, "{acme}k1")
 	f.take("shop/api", "User:42", 1)
 	f.page("/ui/denials?key=User:42", "No denials found")
 }

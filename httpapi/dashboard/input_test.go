@@ -213,6 +213,17 @@ func TestPagesShowFewIdlePolicies(t *testing.T) {
 	}
 }
 
+func TestACustomersOwnPoliciesComeFirst(t *testing.T) {
+	f := newFixture(t, 1, config.Config{})
+	for i := range 8 {
+		f.put(fmt.Sprint("a", i), `{limits: [{name: day, rate: 1, per: 24h}], plans: {other: [{name: day, rate: 2}]}}`)
+	}
+	f.put("idle", withPlans)
+	f.put("used", withPlans)
+	f.take("used", "{acme}", 1)
+	wantInOrder(t, textOf(f.page("/ui/customer?tag=acme")), "All keys in used", "All keys in idle", "All keys in a0")
+}
+
 func TestTheCustomerPageReachesUncheckedPolicies(t *testing.T) {
 	s := newBillingSite(t, billedMonth)
 	for i := range 201 {
