@@ -3,6 +3,7 @@
 package doctest
 
 import (
+	"context"
 	"log/slog"
 	"maps"
 	"net"
@@ -23,6 +24,7 @@ import (
 	"github.com/rlstore/rlstore/observe/activity"
 	"github.com/rlstore/rlstore/raftnode"
 	"github.com/rlstore/rlstore/raftnode/archive"
+	"github.com/rlstore/rlstore/server/edge/proxy"
 )
 
 const metricsPage = "../../../docs/metrics.md"
@@ -61,7 +63,7 @@ func (r *recordingRegisterer) MustRegister(cs ...prometheus.Collector) {
 
 var describedName = regexp.MustCompile(`fqName: "([^"]+)"`)
 
-// describedMetrics returns the names of the metrics of packages activity, limiter, raftnode, certs and archive.
+// describedMetrics returns the names of the metrics of packages activity, limiter, raftnode, certs, archive and proxy.
 func describedMetrics(t *testing.T) []string {
 	var r recordingRegisterer
 	activity.NewRecorder(activity.Config{Registerer: &r})
@@ -76,6 +78,12 @@ func describedMetrics(t *testing.T) []string {
 	})
 	testutil.Must(t, err)
 	defer node.Close()
+	visitors, err := net.Listen("tcp", "127.0.0.1:0")
+	testutil.Must(t, err)
+	stopped, stop := context.WithCancel(t.Context())
+	stop()
+	edge := proxy.Config{To: "http://" + l.Addr().String(), Policies: []string{"api"}}
+	testutil.Must(t, proxy.Serve(stopped, visitors, edge, proxy.Store{}, &r, slog.New(slog.DiscardHandler)))
 	descs := make(chan *prometheus.Desc)
 	go func() {
 		defer close(descs)
