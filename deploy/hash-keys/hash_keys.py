@@ -289,7 +289,7 @@ def check_order(step: str, plan: dict[str, list[Phase]], name: str) -> None:
         sources = header_sources(send("GET", f"/v1/policies/{name}"))
         if sources and all(source.startswith("header:") for source in sources):
             sys.exit("the policy's check still has header:, so callers would lose everything; change it to secret:")
-        time.sleep(2)  # Envoy's service takes a second to see the new check
+        time.sleep(5)  # edges and Envoy's service cache the old check for up to 3 s
 
 
 def main() -> None:
