@@ -82,7 +82,7 @@ func describedMetrics(t *testing.T) []string {
 	testutil.Must(t, err)
 	stopped, stop := context.WithCancel(t.Context())
 	stop()
-	edge := proxy.Config{To: "http://" + l.Addr().String(), Policies: []string{"api"}}
+	edge := proxy.Config{Addr: visitors.Addr().String(), To: "http://" + l.Addr().String(), Policies: []string{"api"}}
 	testutil.Must(t, proxy.Serve(stopped, visitors, edge, proxy.Store{}, &r, slog.New(slog.DiscardHandler)))
 	descs := make(chan *prometheus.Desc)
 	go func() {
