@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -112,6 +113,29 @@ func testAHangUpFreesNoPermitWhileTheApplicationWorks(t *testing.T, h home) {
 	}
 	<-steps
 	testutil.Eventually(t, "the permit is free", func() bool { return p.send(t, "GET /").status == 200 })
+}
+
+func testStoppingFreesThePermitsOfUnansweredRequests(t *testing.T, h home) {
+	h.mustPut(t, "exports", "limits: [{algorithm: concurrency, max: 1}]")
+	began := make(chan struct{})
+	app := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/export" {
+			close(began)
+			select {
+			case <-r.Context().Done():
+			case <-t.Context().Done():
+			}
+		}
+	}))
+	t.Cleanup(app.Close)
+	c := proxy.Config{To: app.URL, Policies: []string{"exports"}}
+	other := startProxied(t, h.url, c, nil)
+	t.Run("the edge that stops", func(t *testing.T) {
+		dial(t, startProxied(t, h.url, c, nil).addr, "GET /export HTTP/1.1\r\nHost: h\r\n\r\n")
+		<-began
+		other.want(t, "GET /", 429)
+	})
+	other.want(t, "GET /", 200)
 }
 
 func testListedStatusesAreRefunded(t *testing.T, h home) {

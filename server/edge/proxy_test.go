@@ -95,6 +95,7 @@ func TestTheReverseProxy(t *testing.T) {
 		"needs no store for an exemption": testAnExemptRequestNeedsNoStoreOrAddress,
 		"holds permits":                   testAPermitLastsAsLongAsItsResponse,
 		"keeps a permit after a hang-up":  testAHangUpFreesNoPermitWhileTheApplicationWorks,
+		"frees permits when it stops":     testStoppingFreesThePermitsOfUnansweredRequests,
 		"refunds by status":               testListedStatusesAreRefunded,
 		"bills no 502 of its own":         testOurOwn502IsNotBilled,
 		"bills no preflight":              testAPreflightSkipsBilledPolicies,

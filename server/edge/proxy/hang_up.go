@@ -16,6 +16,7 @@ func (t *transport) sendDespiteHangUp(r *http.Request) (*http.Response, error) {
 	visit := r.Context()
 	work, cancel := context.WithCancel(context.WithoutCancel(visit))
 	stopWatching := context.AfterFunc(visit, func() { time.AfterFunc(abandonedWorkTime, cancel) })
+	defer context.AfterFunc(t.requests, cancel)()
 	res, err := t.send(r.WithContext(work))
 	stopWatching()
 	context.AfterFunc(visit, cancel)

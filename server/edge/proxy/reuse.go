@@ -19,6 +19,8 @@ const proofsAfterDoubt = 5
 // just before that is lost, unless it can be repeated. Such requests therefore get new connections, until one of those
 // has stayed open for as long as the pool would keep it.
 type transport struct {
+	requests context.Context // ends when a stopping edge cuts off the remaining requests
+
 	pool *http.Transport
 	once *http.Transport // a connection for each request
 
@@ -26,8 +28,8 @@ type transport struct {
 	isProbing     atomic.Bool // at most one at a time, because an idle connection may occupy a worker
 }
 
-func newTransport(network, address string) *transport {
-	t := &transport{pool: newPool(network, address), once: newPool(network, address)}
+func newTransport(requests context.Context, network, address string) *transport {
+	t := &transport{requests: requests, pool: newPool(network, address), once: newPool(network, address)}
 	t.missingProofs.Store(1)
 	t.once.DisableKeepAlives = true
 	t.once.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {

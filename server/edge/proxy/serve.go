@@ -70,7 +70,10 @@ func Serve(ctx context.Context, l net.Listener, c Config, store Store, r prometh
 	if err != nil {
 		return err
 	}
-	transport, errorLog := newTransport(s.network, s.address), slog.NewLogLogger(logger.Handler(), slog.LevelWarn)
+	requests, cutOff := context.WithCancel(context.Background()) // closing the server ends no WebSocket
+	defer cutOff()
+	transport := newTransport(requests, s.network, s.address)
+	errorLog := slog.NewLogLogger(logger.Handler(), slog.LevelWarn)
 	defer transport.pool.CloseIdleConnections()
 	p := &proxy{
 		settings: s, store: store, forwarder: newForwarder(transport, errorLog),
@@ -89,8 +92,6 @@ func Serve(ctx context.Context, l net.Listener, c Config, store Store, r prometh
 		p.accessLog = logqueue.New(file)
 	}
 
-	requests, closeWebSockets := context.WithCancel(context.Background())
-	defer closeWebSockets()
 	server := &http.Server{
 		Handler: p, ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes,
 		DisableGeneralOptionsHandler: true, Protocols: new(http.Protocols), ErrorLog: errorLog,
@@ -112,7 +113,7 @@ func Serve(ctx context.Context, l net.Listener, c Config, store Store, r prometh
 	_ = server.Shutdown(drain) // it doesn't wait for WebSockets
 	if !p.awaitRequests(drain) {
 		logger.Warn("closing proxied requests that are still open; see --proxy-drain", "waited", c.Drain)
-		closeWebSockets()
+		cutOff()
 		server.Close()
 		settle, cancel := context.WithTimeout(context.Background(), settleTime)
 		defer cancel()
