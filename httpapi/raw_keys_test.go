@@ -214,6 +214,10 @@ func TestOverridesUnderHashesDoNotBlockHashingAHeader(t *testing.T) {
 	newTestNode(t).mustEdit(paidPolicy(`"header:K"`), banOf(keyhash.Of(rawKey)), paidPolicy(`"secret:K"`))
 }
 
+func TestTheUsageOfAddressesDoesNotBlockHashingAHeader(t *testing.T) {
+	newTestNode(t).mustEdit(paidPolicy(""), takeFor("192.0.2.1"), takeFor("2001:db8::/64"), paidPolicy(`"secret:K"`))
+}
+
 func TestAnApplicationsTaggedKeysDoNotBlockHashingAHeader(t *testing.T) {
 	newTestNode(t).mustEdit(paidPolicy(""), takeFor("{acme}ann"), grantTo("{acme}", 5), paidPolicy(`"secret:K"`))
 }

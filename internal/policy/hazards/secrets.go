@@ -133,10 +133,11 @@ func leftBehind(stored Stored, old, next *api.Check, isHash func(key string) boo
 	countRaw := func(amounts map[string]int64, isMoved func(raw, hashed int64) bool) (count int) {
 		for key, raw := range amounts {
 			isApplications := api.Tag(key) != key && forgeableHeader(old) == "" // see IsRawKey
-			if isApplications || isHash(key) {
+			target := api.Override{Key: key}
+			if isApplications || isHash(key) || overrides.NamesAddresses(&target) {
 				continue
 			}
-			if isNewlyMissed(old, next, &api.Override{Key: key}) && raw > 0 && !isMoved(raw, amounts[keyhash.Of(key)]) {
+			if isNewlyMissed(old, next, &target) && raw > 0 && !isMoved(raw, amounts[keyhash.Of(key)]) {
 				count++
 			}
 		}
