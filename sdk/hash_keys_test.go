@@ -133,6 +133,7 @@ func TestMovingToHashedKeysChangesNoAllowanceAndNoBill(t *testing.T) {
 	mustStop("still has header:", "finish", "moved")
 	send("PUT", "/v1/policies/moved", withCheck("secret")) // without force
 	takeFromAll()
+	mustStop("first revert it", "undo", "moved")
 	runTwice("finish")
 	mustStop("too late", "undo", "moved")
 	runTwice("copy")

@@ -229,14 +229,15 @@ class Policy:
         self.undo.append(self.imports(earlier) + self.edits("delete", [{"key": k, "kind": "boost"} for k in boosts]))
         return self.imports(list(raised.values())) + self.edits("put", list(boosts.values())), self.imports(lowered)
 
-    def plan(self) -> dict[str, list[Phase]]:
+    def plan(self) -> Json:
         copies, removals = self.move_overrides()
         adds, voids = self.move_credits()
         charges, discharges = self.move_usage()
         thaw = self.edits("delete", [{"key": "*", "action": "ban"}])
         # Rows are lowered before a removal changes their billing day.
         finish = [discharges, voids, removals, thaw]
-        return {"copy": [*copies, charges, adds], "finish": finish, "undo": [*reversed(self.undo), thaw]}
+        undo = [*reversed(self.undo), thaw]
+        return {"copy": [*copies, charges, adds], "finish": finish, "undo": undo, "sources": header_sources(self.doc)}
 
 
 def movable(row: Json, spent: int, allowance: int) -> int:
@@ -268,16 +269,19 @@ def freeze(args: argparse.Namespace) -> None:
     time.sleep(1)  # for the takes that are under way
 
 
-def save(file: Path, plan: dict[str, list[Phase]]) -> None:
+def save(file: Path, plan: Json) -> None:
     draft = file.with_suffix(".tmp")
     draft.write_text(json.dumps(plan))
     draft.replace(file)
 
 
-def check_order(step: str, plan: dict[str, list[Phase]], name: str) -> None:
+def check_order(step: str, plan: Json, name: str) -> None:
     """Exits if the step would act on state that has changed since the plan was made."""
     if step not in plan:
         sys.exit(f"it is too late for '{step}'; complete the last step, and delete the file to start again")
+    sources = header_sources(send("GET", f"/v1/policies/{name}"))
+    if step == "undo" and sources != plan["sources"]:
+        sys.exit("the policy's check has changed, so callers would lose everything; first revert it, with force")
     if step == "undo" or len(plan["finish"]) <= 1:  # at most the ban is left
         return
     bans = send("POST", "/v1/explain", {"policy": name, "key": "0" * 32}).get("bans", [])
@@ -286,7 +290,6 @@ def check_order(step: str, plan: dict[str, list[Phase]], name: str) -> None:
     if step == "finish":
         if plan["copy"]:
             sys.exit("run 'copy' to its end first")
-        sources = header_sources(send("GET", f"/v1/policies/{name}"))
         if sources and all(source.startswith("header:") for source in sources):
             sys.exit("the policy's check still has header:, so callers would lose everything; change it to secret:")
         time.sleep(5)  # edges and Envoy's service cache the old check for up to 3 s
@@ -307,7 +310,7 @@ def main() -> None:
         freeze(args)
         save(file, Policy(args.policy, args).plan())
     if not file.exists():
-        sys.exit("run 'copy' first, in this directory")
+        sys.exit(f"there is no {file} here, so run 'copy' first. If that failed early, it has only banned *")
     plan = json.loads(file.read_text())
     check_order(args.step, plan, args.policy)
     for step in {"copy": [], "finish": ["undo"], "undo": ["copy", "finish"]}[args.step]:
