@@ -1,6 +1,6 @@
 # docker build -t rlstore .
 # docker build -t rlstore-ratelimit --target rlstore-ratelimit .
-FROM golang:1.26 AS build
+FROM golang:1.27 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

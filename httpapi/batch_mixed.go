@@ -1,12 +1,11 @@
 package httpapi
 
 import (
+	"encoding/json/jsontext"
 	"maps"
 	"net/http"
 	"slices"
 	"sync"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/pipeline/multibudget"

@@ -3,15 +3,14 @@ package httpapi
 import (
 	"bytes"
 	"cmp"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"math/big"
 	"reflect"
 	"regexp"
 	"strings"
-
-	"github.com/go-json-experiment/json" // encoding/json/v2, which is in the standard library from Go 1.27
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy/describe"

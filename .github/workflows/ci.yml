@@ -18,7 +18,7 @@ jobs:
     timeout-minutes: 120
     # .ci/run installs Debian's packages as root, and some tests need mount and network namespaces.
     container:
-      image: golang:1.26
+      image: golang:1.27
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5
@@ -47,5 +47,5 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
       - run: make test

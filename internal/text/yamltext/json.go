@@ -2,9 +2,9 @@ package yamltext
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"io"
 
-	"github.com/go-json-experiment/json/jsontext"
 	"go.yaml.in/yaml/v3"
 )
 

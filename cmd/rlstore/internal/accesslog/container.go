@@ -2,9 +2,8 @@ package accesslog
 
 import (
 	"bytes"
+	"encoding/json/v2"
 	"regexp"
-
-	"github.com/go-json-experiment/json"
 )
 
 var colorCode = regexp.MustCompile("\x1b\\[[0-9;]*[mK]")

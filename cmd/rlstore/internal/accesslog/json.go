@@ -2,9 +2,8 @@ package accesslog
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"io"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // maxDepth is how deep fields may be nested. Deeper objects are passed over.
