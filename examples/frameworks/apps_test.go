@@ -5,13 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"strings"
 	"sync/atomic"
 	"time"
 
-	"connectrpc.com/connect"
+	"connectrpc.com/connect/v2"
+	"connectrpc.com/connect/v2/connecthttp"
+	"connectrpc.com/connect/v2/connectproto"
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
 	"github.com/gin-contrib/gzip"
@@ -68,8 +71,8 @@ var frameworks = map[string]framework{
 	"echo5": {echo5App(false), post}, "echo5, with only statuses": {echo5App(true), post},
 
 	"connect":           {connectApp, connectCaller("Login")},
-	"connect, gRPC":     {connectApp, connectCaller("Login", connect.WithGRPC())},
-	"connect, gRPC-Web": {connectApp, connectCaller("Login", connect.WithGRPCWeb())},
+	"connect, gRPC":     {connectApp, connectCaller("Login", connecthttp.WithGRPC())},
+	"connect, gRPC-Web": {connectApp, connectCaller("Login", connecthttp.WithGRPCWeb())},
 	"connect, a stream": {connectApp, connectCaller("Stream")},
 }
 
@@ -205,47 +208,78 @@ func humaApp(site, failures middleware, do work) server {
 
 type empty = emptypb.Empty
 
-func connectApp(site, failures middleware, do work) server {
-	stream := func(context.Context, *empty, *connect.ServerStream[empty]) error {
-		err := do()
-		if err == errPassword {
-			return connect.NewError(connect.CodeUnauthenticated, err)
+var connectSpecs = map[string]connect.Spec{
+	"Login":  {Procedure: "/a.B/Login"},
+	"Stream": {Procedure: "/a.B/Stream", StreamType: connect.StreamTypeServer},
+}
+
+// connectMethod does what generated code would, for a method without arguments or results.
+func connectMethod(spec connect.Spec, do func(context.Context) error) connect.Method {
+	return connect.Method{Spec: spec, Handler: func(ctx context.Context, _ connect.Spec, s connect.ServerStream) error {
+		if err := s.Receive(&empty{}); err != nil {
+			return err
 		}
-		return err
+		if err := do(ctx); err != nil {
+			return err
+		}
+		return s.Send(&empty{})
+	}}
+}
+
+func connectRecovery(next connect.ServerFunc) connect.ServerFunc {
+	return func(ctx context.Context, spec connect.Spec, stream connect.ServerStream) (err error) {
+		defer func() {
+			if recover() != nil {
+				err = connect.NewError(connect.CodeInternal, "")
+			}
+		}()
+		return next(ctx, spec, stream)
 	}
-	login := func(ctx context.Context, e *empty) (*empty, error) { return e, stream(ctx, e, nil) }
-	recovery := connect.WithRecover(func(context.Context, connect.Spec, http.Header, any) error {
-		return connect.NewError(connect.CodeInternal, nil)
-	})
-	limits := connect.WithInterceptors(inConnect(site), inConnect(failures))
+}
+
+func connectApp(site, failures middleware, do work) server {
+	rpc := connect.NewServer(connectRecovery, inConnect(site), inConnect(failures))
+	for _, spec := range connectSpecs {
+		rpc.Register(connectMethod(spec, func(context.Context) error {
+			err := do()
+			if err == errPassword {
+				return connect.NewError(connect.CodeUnauthenticated, err.Error())
+			}
+			return err
+		}))
+	}
 	mux := http.NewServeMux()
-	mux.Handle("/a.B/Login", connect.NewUnaryHandlerSimple("/a.B/Login", login, recovery, limits))
-	mux.Handle("/a.B/Stream", connect.NewServerStreamHandlerSimple("/a.B/Stream", stream, recovery, limits))
+	connecthttp.Mount(mux, rpc)
 	return &http.Server{Handler: mux}
 }
 
-func connectCaller(method string, options ...connect.ClientOption) func(*http.Client, string) answer {
+func connectCaller(method string, options ...connecthttp.Option) func(*http.Client, string) answer {
 	return func(h *http.Client, url string) answer {
-		c := connect.NewClient[empty, empty](h, url+"/a.B/"+method, append(options, connect.WithSendGzip())...)
+		c := connect.NewClient(connecthttp.NewTransport(h, url, append(options, connecthttp.WithSendGzip())...))
+		ctx, call := connect.NewClientContext(context.Background())
 		var err error
 		if method == "Login" {
-			_, err = c.CallUnary(context.Background(), connect.NewRequest(&empty{}))
-		} else if stream, openErr := c.CallServerStream(context.Background(), connect.NewRequest(&empty{})); openErr != nil {
+			err = c.CallUnary(ctx, connectSpecs[method], &empty{}, &empty{})
+		} else if stream, openErr := c.CallServerStream(ctx, connectSpecs[method], &empty{}); openErr != nil {
 			return answer{}
 		} else {
 			defer stream.Close()
-			stream.Receive()
-			err = stream.Err()
+			for err == nil {
+				err = stream.Receive(&empty{})
+			}
 		}
 		failure, ok := errors.AsType[*connect.Error](err)
-		if !ok {
+		if !ok || err == io.EOF {
 			return answer{status: http.StatusOK}
 		}
-		failure.Meta().Del("Retry-After") // gRPC's clients look for a RetryInfo
+		header := http.Header{}
+		maps.Insert(header, call.ResponseHeader().All())
+		maps.Insert(header, call.ResponseTrailer().All())
+		header.Del("Retry-After") // gRPC's clients look for a RetryInfo
 		for _, detail := range failure.Details() {
-			info, _ := detail.Value()
-			failure.Meta().Set("Retry-After", fmt.Sprint(info.(*errdetails.RetryInfo).RetryDelay.Seconds))
+			info, _ := connectproto.UnmarshalErrorDetail(detail)
+			header.Set("Retry-After", fmt.Sprint(info.(*errdetails.RetryInfo).RetryDelay.Seconds))
 		}
-		return answer{statusOf(err), failure.Meta()}
+		return answer{statusOf(connect.NewError(failure.Code(), "")), header}
 	}
 }

@@ -3,82 +3,82 @@ package frameworks
 import (
 	"cmp"
 	"context"
-	"errors"
 	"maps"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
+	"connectrpc.com/connect/v2"
+	"connectrpc.com/connect/v2/connecthttp"
+	"connectrpc.com/connect/v2/connectproto"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/rlstore/rlstore/client/rlhttp"
 )
 
-type inConnect func(http.Handler) http.Handler
-
-func (limit inConnect) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
-	return func(ctx context.Context, request connect.AnyRequest) (response connect.AnyResponse, err error) {
-		call, _ := connect.CallInfoForHandlerContext(ctx)
-		err = limit.run(ctx, call, func(ctx context.Context) error {
-			response, err = next(ctx, request)
-			return err
-		})
-		return response, err
-	}
-}
-
-func (limit inConnect) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
-	return func(ctx context.Context, conn connect.StreamingHandlerConn) error {
-		return limit.run(ctx, conn, func(ctx context.Context) error { return next(ctx, conn) })
-	}
-}
-
-func (inConnect) WrapStreamingClient(next connect.StreamingClientFunc) connect.StreamingClientFunc {
-	return next
-}
-
-type connectCall interface {
-	Spec() connect.Spec
-	Peer() connect.Peer
-	RequestHeader() http.Header
-	ResponseHeader() http.Header
-}
-
-func (limit inConnect) run(ctx context.Context, call connectCall, handler func(context.Context) error) error {
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, call.Spec().Procedure, http.NoBody)
-	if err != nil {
-		return err
-	}
-	r.Header = call.RequestHeader()
-	r.RemoteAddr = call.Peer().Addr
-	answer := httptest.NewRecorder()
-	passed := false
-	limit(http.HandlerFunc(func(w http.ResponseWriter, inner *http.Request) {
-		passed = true
-		maps.Copy(call.ResponseHeader(), answer.Header())
-		err = handler(inner.Context())
-		report := rlhttp.StatusReporter(w)
-		hasDeadline := r.Header.Get("Connect-Timeout-Ms")+r.Header.Get("Grpc-Timeout") != ""
-		if ctx.Err() == nil || !hasDeadline { // a user can force an error by setting a short deadline
-			report(statusOf(err))
+func inConnect(limit func(http.Handler) http.Handler) connect.ServerInterceptor {
+	return func(next connect.ServerFunc) connect.ServerFunc {
+		return func(ctx context.Context, spec connect.Spec, stream connect.ServerStream) error {
+			call, _ := connect.CallInfoForServerContext(ctx)
+			r, err := requestOf(ctx, spec, call)
+			if err != nil {
+				return err
+			}
+			answer := httptest.NewRecorder()
+			passed := false
+			limit(http.HandlerFunc(func(w http.ResponseWriter, inner *http.Request) {
+				passed = true
+				copyHeaders(call.ResponseHeader(), answer)
+				err = next(inner.Context(), spec, stream)
+				report := rlhttp.StatusReporter(w)
+				hasDeadline := r.Header.Get("Connect-Timeout-Ms")+r.Header.Get("Grpc-Timeout") != ""
+				if ctx.Err() == nil || !hasDeadline { // a user can force an error by setting a short deadline
+					report(statusOf(err))
+				}
+			})).ServeHTTP(answer, r)
+			if passed {
+				return err
+			}
+			copyHeaders(call.ResponseHeader(), answer)
+			return errorOf(answer)
 		}
-	})).ServeHTTP(answer, r)
-	if passed {
-		return err
 	}
-	maps.DeleteFunc(answer.Header(), func(name string, _ []string) bool { return strings.HasPrefix(name, "Content-") })
-	maps.Copy(call.ResponseHeader(), answer.Header())
-	return errorOf(answer)
+}
+
+type headerKey struct{ call *connect.CallInfo }
+
+// requestOf gives all limits of a call the same header map, by which they recognize each other.
+func requestOf(ctx context.Context, spec connect.Spec, call *connect.CallInfo) (*http.Request, error) {
+	header, ok := ctx.Value(headerKey{call}).(http.Header)
+	if !ok {
+		header = http.Header{}
+		ctx = context.WithValue(ctx, headerKey{call}, header)
+	}
+	maps.Insert(header, call.RequestHeader().All())
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, spec.Procedure, http.NoBody)
+	if err != nil {
+		return nil, err
+	}
+	r.Header = header
+	r.RemoteAddr = call.PeerAddr
+	return r, nil
+}
+
+func copyHeaders(to *connect.Header, answer *httptest.ResponseRecorder) {
+	for name, values := range answer.Header() {
+		if !strings.HasPrefix(name, "Content-") {
+			to.SetValues(name, values)
+		}
+	}
 }
 
 // statusOf returns the status that err has in the Connect protocol.
 func statusOf(err error) int {
 	w := httptest.NewRecorder()
 	if err != nil {
-		connect.NewErrorWriter().Write(w, &http.Request{Method: http.MethodPost}, err)
+		connecthttp.NewErrorWriter().Write(w, &http.Request{Method: http.MethodPost}, err)
 	}
 	return w.Code
 }
@@ -88,10 +88,10 @@ func errorOf(answer *httptest.ResponseRecorder) error {
 		400: connect.CodeInvalidArgument, 429: connect.CodeResourceExhausted,
 		499: connect.CodeCanceled, 503: connect.CodeUnavailable,
 	}
-	err := connect.NewError(cmp.Or(codes[answer.Code], connect.CodeInternal), errors.New(answer.Body.String()))
+	err := connect.NewError(cmp.Or(codes[answer.Code], connect.CodeInternal), answer.Body.String())
 	if wait, _ := time.ParseDuration(answer.Header().Get("Retry-After") + "s"); wait > 0 {
-		detail, _ := connect.NewErrorDetail(&errdetails.RetryInfo{RetryDelay: durationpb.New(wait)})
-		err.AddDetail(detail)
+		detail, _ := connectproto.NewErrorDetail(&errdetails.RetryInfo{RetryDelay: durationpb.New(wait)})
+		return err.WithDetail(detail)
 	}
 	return err
 }

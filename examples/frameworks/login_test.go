@@ -10,7 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"connectrpc.com/connect"
+	"connectrpc.com/connect/v2"
+	"connectrpc.com/connect/v2/connecthttp"
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
 	"github.com/gin-gonic/gin"
@@ -100,12 +101,15 @@ var loginApps = map[string]func(failures middleware, try attempt) http.Handler{
 		return humaLogin(try, wrap, inHuma(failures))
 	},
 	"connect": func(failures middleware, try attempt) http.Handler {
-		return connect.NewUnaryHandlerSimple("/login", func(ctx context.Context, e *empty) (*empty, error) {
+		rpc, mux := connect.NewServer(inConnect(failures)), http.NewServeMux()
+		rpc.Register(connectMethod(connect.Spec{Procedure: "/login"}, func(ctx context.Context) error {
 			if try(ctx) == storedError {
-				return nil, errPassword
+				return errPassword
 			}
-			return e, nil
-		}, connect.WithInterceptors(inConnect(failures)))
+			return nil
+		}))
+		connecthttp.Mount(mux, rpc)
+		return mux
 	},
 }
 

@@ -5,10 +5,10 @@ go 1.27.0
 tool github.com/oapi-codegen/oapi-codegen/v2/cmd/oapi-codegen
 
 require (
-	github.com/getkin/kin-openapi v0.153.0
+	github.com/getkin/kin-openapi v0.154.0
 	github.com/labstack/echo/v4 v4.16.6
-	github.com/oapi-codegen/runtime v1.10.1
-	go.yaml.in/yaml/v3 v3.0.5
+	github.com/oapi-codegen/runtime v1.11.1
+	go.yaml.in/yaml/v3 v3.0.6
 )
 
 require (
