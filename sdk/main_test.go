@@ -154,15 +154,16 @@ func needNodeModules(t *testing.T) {
 	}
 }
 
-// findPython returns the first of $PYTHON and python3 that has these modules.
+// findPython returns the first of $PYTHON and python3 that is new enough and has these modules.
 func findPython(modules ...string) (string, error) {
-	const hasModules = "import importlib.util, sys; sys.exit(not all(map(importlib.util.find_spec, sys.argv[1:])))"
+	const isSuitable = `import importlib.util, sys
+sys.exit(sys.version_info < (3, 15) or not all(map(importlib.util.find_spec, sys.argv[1:])))`
 	for _, python := range []string{os.Getenv("PYTHON"), "python3"} {
-		if _, err := command(".", nil, append([]string{python, "-c", hasModules}, modules...)...); err == nil {
+		if _, err := command(".", nil, append([]string{python, "-c", isSuitable}, modules...)...); err == nil {
 			return python, nil
 		}
 	}
-	return "", fmt.Errorf("a Python with %s; set PYTHON to one", strings.Join(modules, ", "))
+	return "", fmt.Errorf("Python 3.15 or later with the modules %v; set PYTHON to one", modules)
 }
 
 func needPython(t *testing.T, modules ...string) string {

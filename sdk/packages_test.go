@@ -17,41 +17,27 @@ import (
 // packageRules has the make targets that build the packages.
 const packageRules = "../internal/make/release.mk"
 
-// The suite mostly waits for timeouts, so each Python runs it in three processes.
+// The suite mostly waits for timeouts, so it runs in three processes.
 func TestThePythonPackagePassesItsOwnTests(t *testing.T) {
 	t.Parallel()
-	inEachPython(t, append([]string{"--numprocesses=3"}, testFiles(t, "python", "tests/test_*.py", false)...))
+	runPytest(t, append([]string{"--numprocesses=3"}, testFiles(t, "python", "tests/test_*.py", false)...))
 }
 
 func TestTheManualsExamplesWorkInPython(t *testing.T) {
 	t.Parallel()
 	testutil.DependOn(t, applicationDir+"server.py")
-	inEachPython(t, testFiles(t, "python", "tests/test_*.py", true))
+	runPytest(t, testFiles(t, "python", "tests/test_*.py", true))
 }
 
-// inEachPython runs pytest in the oldest Python that the package supports and in a new one, at the same time.
-func inEachPython(t *testing.T, args []string) {
-	runPytest := func(t *testing.T, python string) {
-		t.Parallel()
-		path, err := exec.LookPath(python)
-		testutil.Must(t, err)
-		testutil.NeedProgram(t, filepath.Join(filepath.Dir(path), "uwsgi")) // it is built for one Python
-		env := []string{"RLSTORE_BIN=" + needBinary(t), "PYTHONPATH=src"}
-		mustRun(t, "python", env, append([]string{python, "-m", "pytest"}, args...)...)
-	}
-	t.Run("old", func(t *testing.T) {
-		runPytest(t, needPython(t, "pytest", "xdist", "h11", "httpx", "limits", "flask_limiter", "flask_caching",
-			"flask_restx", "starlette", "uvicorn", "django", "gevent", "gunicorn", "waitress", "fastapi", "slowapi", "mypy",
-			"django_stubs_ext", "opentelemetry.sdk"))
-	})
-	t.Run("new", func(t *testing.T) {
-		python := os.Getenv("NEW_PYTHON")
-		if _, err := command(".", nil, python, "-c", "import xdist, sys; assert sys.version_info >= (3, 13)"); err != nil {
-			testutil.SkipOrFail(t, "this needs Python 3.13 or newer with the package's tools; set NEW_PYTHON: %v", err)
-		}
-		dependOnPython(t)
-		runPytest(t, python)
-	})
+func runPytest(t *testing.T, args []string) {
+	python := needPython(t, "pytest", "xdist", "h11", "httpx", "limits", "flask_limiter", "flask_caching",
+		"flask_restx", "starlette", "uvicorn", "django", "gevent", "gunicorn", "waitress", "fastapi", "slowapi", "mypy",
+		"django_stubs_ext", "opentelemetry.sdk")
+	path, err := exec.LookPath(python)
+	testutil.Must(t, err)
+	testutil.NeedProgram(t, filepath.Join(filepath.Dir(path), "uwsgi")) // it is built for one Python
+	env := []string{"RLSTORE_BIN=" + needBinary(t), "PYTHONPATH=src"}
+	mustRun(t, "python", env, append([]string{python, "-m", "pytest"}, args...)...)
 }
 
 func TestThePythonPackagePassesItsLint(t *testing.T) {

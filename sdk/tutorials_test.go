@@ -36,7 +36,7 @@ func TestThePythonTutorialWorksAsWritten(t *testing.T) {
 	t.Parallel()
 	// With the versions of our other tests, a new release of a framework can't break this one.
 	pins := regexp.MustCompile(`[\w-]+==[^"]+`).FindAllString(testutil.ReadFile(t, "python/pyproject.toml"), -1)
-	pins = append(pins, "httpx2==2.14.0", "httpcore2==2.14.0")
+	pins = append(pins, "httpx2==2.19.0", "httpcore2==2.19.0")
 	followTutorial(t, "python", fmt.Sprintf(`python3() { %q "$@"; }
 export PIP_CONSTRAINT=$scratch/pins PIP_COMPILE=false
 cat >"$PIP_CONSTRAINT" <<END

@@ -5,7 +5,7 @@
 #
 # The default is the last release. The tests read that release's manual and examples, so its recipes run against the new
 # code. Both first get the changes in reworded.txt. A test may fail only if excused.txt names it, with words from the
-# changelog's newest section. PYTHON needs uWSGI, and the group dev of sdk/python/pyproject.toml.
+# changelog's newest section. PYTHON needs the group dev of sdk/python/pyproject.toml.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 root=$PWD

@@ -321,7 +321,7 @@ def main() -> None:
     while phases:
         for request in phases[0]:
             ends = request.get("ends")
-            if not ends or time.time() < datetime.fromisoformat(re.sub(r"(\.\d+)?Z", "+00:00", ends)).timestamp():
+            if not ends or time.time() < datetime.fromisoformat(ends).replace(microsecond=0).timestamp():
                 send(request["method"], request["path"], request["body"], may_be_absent=args.step == "undo")
             elif args.step == "finish":
                 print(f"warning: the window that ended at {ends} has the moved tokens twice; bill only its raw rows")

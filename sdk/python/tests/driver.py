@@ -115,7 +115,7 @@ def answering(call):
         answer.update(result=error.outcome, code=error.code, message=error.detail)
     except Failure:
         answer.update(result="failed")
-    except (Interrupt, asyncio.CancelledError):
+    except Interrupt, asyncio.CancelledError:
         answer.update(result="left")
     with output:
         print(json.dumps(answer), flush=True)

@@ -331,7 +331,7 @@ def test_spellings_of_a_scheme_share_a_key(secret, normalized):
 def test_errors_in_a_batch_are_false_until_they_are_raised(client, endpoints, nowhere, policy):
     takes = [rlstore.Take(policy(9), "k"), rlstore.Take("none", "k"), rlstore.Take("demo", "k" * 600)]
 
-    async def take_batch(urls, timeout):
+    async def take_batch(urls, timeout):  # noqa: ASYNC109 (it is the client's option)
         async with rlstore.AsyncClient(urls, timeout=timeout) as async_client:
             return await async_client.take_batch(takes)
 

@@ -162,3 +162,10 @@ def test_a_failed_check_serves_the_request_and_is_repeated(site, policy):
 def test_a_refund_condition_with_swapped_parameters_is_refused(site):
     with pytest.raises(TypeError, match="lambda status, request"):
         site("api", refund_if=lambda request, status: status != 401)
+
+
+def test_a_refund_condition_may_name_types_that_only_a_type_checker_imports(site):
+    def failed(status: int, request: Request) -> bool:  # noqa: F821
+        return status >= 500
+
+    site("api", refund_if=failed)

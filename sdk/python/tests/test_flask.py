@@ -242,7 +242,7 @@ def test_outer_decorators_neither_marshal_nor_cache_a_denial(app, client, policy
 
 @pytest.mark.parametrize("backend", ["SimpleCache", "FileSystemCache"])
 def test_flask_caching_does_not_share_a_denial(app, client, policy, backend, tmp_path, caplog):
-    """Flask-Caching caches an HTTPException since 2.5, which needs Python 3.11."""
+    """Flask-Caching caches an HTTPException since 2.5."""
     cache = flask_caching.Cache(app, config={"CACHE_TYPE": backend, "CACHE_DIR": str(tmp_path)})
 
     @app.get("/<page>")

@@ -48,7 +48,7 @@ async def timeout(request, call_next):
     await begun.wait()
     try:
         return await asyncio.wait_for(response, 0.01)
-    except asyncio.TimeoutError:
+    except TimeoutError:
         expired.set()
         return fastapi.Response(status_code=TIMEOUT)
 
@@ -112,7 +112,7 @@ def test_only_wrong_passwords_count_in_flask(client, policy, status):
             begun.wait()
             try:
                 response = work.result(timeout=0.01)
-            except futures.TimeoutError:
+            except TimeoutError:
                 expired.set()
                 response = flask.Response(status=TIMEOUT)
         if errors:

@@ -126,9 +126,9 @@ def wsgi_app(environ: Any, start_response: Any) -> list[bytes]:
 
 
 @contextlib.asynccontextmanager
-async def connect(kind: type, relay: Relay, timeout: float = 2, **options: Any) -> AsyncIterator[Caller]:
+async def connect(kind: type, relay: Relay, **options: Any) -> AsyncIterator[Caller]:
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(32))
-    caller = Caller(kind(relay.url, timeout=timeout, **options))
+    caller = Caller(kind(relay.url, **{"timeout": 2} | options))
     yield caller
     await caller.call("close")
 
@@ -449,9 +449,9 @@ def test_close_does_not_wait_for_a_replay(kind: type, relay: Relay) -> None:
 @pytest.mark.parametrize(("timeout", "opens"), [(120, False), (1, True)])
 def test_canceled_calls_open_the_breaker_only_at_their_timeout(relay: Relay, timeout: int, opens: bool) -> None:
     async def run() -> None:
-        async with connect(rlstore.AsyncClient, relay, timeout, on_unavailable="open") as caller:
+        async with connect(rlstore.AsyncClient, relay, timeout=timeout, on_unavailable="open") as caller:
             relay.loses = "requests"
-            with pytest.raises(asyncio.TimeoutError):  # a tiny deadline isn't blamed on the cluster
+            with pytest.raises(TimeoutError):  # a tiny deadline isn't blamed on the cluster
                 await asyncio.wait_for(caller.call("take", "demo", "hasty"), 1e-6)
             canceled = asyncio.create_task(caller.call("take", "demo", "canceled"))
             await until(lambda: "canceled" in relay.received)

@@ -2,7 +2,7 @@ import base64
 import hmac
 import json
 import time
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 import pytest
 from werkzeug.datastructures import Headers
@@ -25,7 +25,7 @@ def signed(body, age=0):
 
 
 def test_a_webhook_passes_with_any_of_its_secrets():
-    warning = LimitWarning("msg_1", datetime(2026, 12, 27, 10, tzinfo=timezone.utc), **DATA, unit=None)
+    warning = LimitWarning("msg_1", datetime(2026, 12, 27, 10, tzinfo=UTC), **DATA, unit=None)
     assert verify_webhook(secret(b"older"), signed(BODY), BODY) == warning
     assert verify_webhook(secret(b"next") + secret(b"new"), Headers(signed(BODY)), BODY.encode()) == warning
 

@@ -5,7 +5,7 @@ import ssl
 import weakref
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
-from typing import Any, Generic, Literal, TypeVar
+from typing import Any, Literal
 
 from . import _wire
 from ._calls import DISPOSABLE, DISPOSABLE_TIMEOUT, Calls
@@ -16,12 +16,10 @@ from ._transport.batching import Core
 from ._transport.nodes import Config, Node
 from ._transport.tls import Failures
 
-C = TypeVar("C", bound=Core)
-
 MAX_TIMEOUT = 240.0  # seconds; a shard forgets a request id after five minutes, and would charge a retry again
 
 
-class BaseClient(ABC, Generic[C]):
+class BaseClient[C: Core](ABC):
     def __init__(
         self,
         endpoints: str | Sequence[str],
@@ -105,10 +103,4 @@ def _tls(ca: str | os.PathLike[str] | ssl.SSLContext | None) -> Callable[[], ssl
     with open(ca, errors="ignore") as file:
         pem = file.read().encode("ascii", "ignore").decode()  # comments may have other characters
     ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=pem)  # fails now, and not in a call
-
-    def make() -> ssl.SSLContext:
-        context = ssl.create_default_context(cadata=pem)
-        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the CA need not be a root; the default from 3.13
-        return context
-
-    return make
+    return lambda: ssl.create_default_context(cadata=pem)

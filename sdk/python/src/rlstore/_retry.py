@@ -14,7 +14,7 @@ log = logging.getLogger("rlstore")
 class Retry:
     """`what` names the call in the log. `until` is when the reservation has expired, in time.monotonic."""
 
-    def __init__(self, call: Call[Any], what: str, until: float, earlier: "Retry | None") -> None:
+    def __init__(self, call: Call[Any], what: str, until: float, earlier: Retry | None) -> None:
         self.first = self._latest = call
         self._what, self._until = what, until
         self._unknown: bool = earlier is not None and earlier.unknown

@@ -1,14 +1,12 @@
 """Reservations and permits, which are renewed while their `with` block runs and end when it exits."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging
 import threading
 import time
 from collections.abc import Awaitable, Callable, Generator, Mapping
-from typing import Any, ClassVar, Generic, Protocol, TypeVar
+from typing import Any, ClassVar, Protocol, Self
 
 from . import _wire
 from ._calls import Host
@@ -20,10 +18,6 @@ from ._transport.batching import DEFERRAL
 from ._types import Decision, Settlement, Take
 from ._waiting.forecast import is_refused_for, stays_late
 
-H = TypeVar("H", bound=Host[Any, Any], covariant=True)
-S = TypeVar("S", bound="_SyncScope")
-A = TypeVar("A", bound="_AsyncScope")
-
 GONE = ("not-found", "already-settled")  # the cluster no longer holds the reservation or permit
 TOP_UP = 60.0  # the wait that the cluster names if it takes a top-up, which may come at any time
 HELD_EVERY = 1.0  # seconds after which a reservation that depends on others asks again what they hold
@@ -34,12 +28,12 @@ HANG_UPS = ("CancelledError", "BrokenPipeError", "ClientDisconnect", "ClientDisc
 log = logging.getLogger("rlstore")
 
 
-class HasHost(Protocol[H]):
+class HasHost[H: Host[Any, Any]](Protocol):
     @property
     def _host(self) -> H: ...
 
 
-class _Scope(Generic[H]):
+class _Scope[H: Host[Any, Any]]:
     """The rules of a scope, as flows without I/O."""
 
     _route: ClassVar[str]
@@ -317,7 +311,7 @@ class _Scope(Generic[H]):
 class _SyncScope(_Scope[Host[None, threading.Thread]]):
     _left: threading.Event
 
-    def __enter__(self: S) -> S:
+    def __enter__(self) -> Self:
         self._check_new()
         self._left = threading.Event()
         try:
@@ -356,7 +350,7 @@ class _SyncScope(_Scope[Host[None, threading.Thread]]):
 class _AsyncScope(_Scope[Host[Awaitable[None], asyncio.Task[None]]]):
     _renewer: asyncio.Task[None] | None = None
 
-    async def __aenter__(self: A) -> A:
+    async def __aenter__(self) -> Self:
         self._check_new()
         try:
             await self._host.follow(self._begin())

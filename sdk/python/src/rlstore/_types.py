@@ -65,7 +65,7 @@ class State:
     """The key's credit balance, if one of its limits uses credits. That limit's `remaining` includes the balance."""
     limits: Sequence[LimitState] = field(default=(), kw_only=True, compare=False)
     """The state of each limit, if the policy has several. `peek` fills this in even for a single limit."""
-    budgets: Sequence["State"] = field(default=(), kw_only=True)
+    budgets: Sequence[State] = field(default=(), kw_only=True)
     """The state of each budget, starting with the request's own. Only set with `also`.
 
     The other fields then describe the budget with the longest wait or, if none has a wait, the tightest budget.
@@ -146,9 +146,9 @@ class Override:
     """The policy's revision after the change."""
     plan: str | None = None
     starts_on: int | None = None
-    then: "Override | None" = field(default=None, compare=False)
+    then: Override | None = field(default=None, compare=False)
     """The layer beneath this one. The order is actions, boosts, trial, contract, plan and the plan that follows."""
-    replaced: Sequence["Override"] = field(default=(), compare=False)
+    replaced: Sequence[Override] = field(default=(), compare=False)
     """The layers that a write ended, such as a trial, a deny or a contract. Only set in the result of a write."""
     until: datetime | None = None
     """When the override expires, if it was written with `until`."""

@@ -68,7 +68,7 @@ def verify_webhook(secret: str, headers: Headers, body: bytes | str) -> LimitWar
         if doc["type"] == "limit.warning" and (at := parse_time(doc["timestamp"])):
             data = {name: doc["data"][name] for name in ("policy", "key", "limit_name", "threshold", "used", "limit")}
             return LimitWarning(id, at, **data, unit=doc["data"].get("unit"))
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         pass
     raise WebhookError("the body is not a warning from rlstore")
 

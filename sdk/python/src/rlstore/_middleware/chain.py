@@ -6,9 +6,10 @@ import logging
 import math
 import re
 import time
+from annotationlib import Format
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 from uuid import UUID
 
 from .. import _wire
@@ -21,10 +22,6 @@ from .._scopes import AsyncPermit, Permit
 from .._types import Decision, Take
 from .headers import merged
 from .keys import client_address, is_untrusted_proxy
-
-A = TypeVar("A")  # the application
-C = TypeVar("C", Client, AsyncClient)
-R = TypeVar("R")  # a request
 
 CHAIN = "rlstore.chain"  # the key of the Chain in a scope or an environment
 UNKNOWN_SENDER = "unknown"  # the key of all requests that have neither a key nor an address
@@ -70,7 +67,7 @@ def caller_left() -> Rejection:
 
 
 @dataclass(eq=False)
-class Link(Generic[C]):
+class Link[C: (Client, AsyncClient)]:
     """What one middleware has got for a request."""
 
     client: C
@@ -100,7 +97,7 @@ class Link(Generic[C]):
         yield from self.refund()
 
 
-class Chain(Generic[C]):
+class Chain[C: (Client, AsyncClient)]:
     """The middlewares of one request. The first one creates it, adds the headers of all, and watches the response."""
 
     def __init__(self, method: str | None, path: str) -> None:
@@ -150,7 +147,7 @@ class Chain(Generic[C]):
         return [(name, value) for name, value in ours if name.startswith("RateLimit") or name.lower() not in own]
 
 
-class Middleware(Generic[A, C, R]):
+class Middleware[A, C: (Client, AsyncClient), R]:  # A is the application, and R is a request
     """Turns a request into a take, and a failure into a response."""
 
     def __init__(
@@ -319,7 +316,10 @@ def checked_response(response: Any) -> Any:
 
 def _takes_request_first(function: Callable[..., Any]) -> bool:
     """With swapped parameters, a condition such as `status != 401` would refund every request."""
-    names = list(inspect.signature(function).parameters) if inspect.isfunction(function) else []
+    if not inspect.isfunction(function):
+        return False
+    # Evaluating the annotations would fail for types that are imported only under TYPE_CHECKING.
+    names = list(inspect.signature(function, annotation_format=Format.STRING).parameters)
     return bool(names) and names[0] in ("request", "req", "scope", "environ")
 
 

@@ -10,19 +10,17 @@ import ssl
 import time
 from collections.abc import AsyncGenerator, Callable, Coroutine, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import h11
 
 from .._core import Call, Problem
 from .._wire import Json
-from .batching import BATCHES_IN_FLIGHT, Attempt, BatchQueue, Core, S
+from .batching import BATCHES_IN_FLIGHT, Attempt, BatchQueue, Core, Sleepers
 from .http import FAILURES, MAX_IDLE, Exchange, refuse_http2, reuse
 from .lookup import POLL, Trial
 from .nodes import Config, Node
 from .watch import Health
-
-T = TypeVar("T")
 
 OTHERS_IN_FLIGHT = 30  # calls that can't join a batch; each needs a connection
 
@@ -57,7 +55,7 @@ class _Connection:
         self.writer.transport.abort()  # a polite end of TLS would wait for a frozen node
 
 
-class AsyncTransport(Core, Generic[S]):
+class AsyncTransport[S: Sleepers](Core):
     """Belongs to one event loop."""
 
     def __init__(self, config: Config, outage: Health, waiting: S, loop: asyncio.AbstractEventLoop) -> None:
@@ -96,7 +94,7 @@ class AsyncTransport(Core, Generic[S]):
     def _busy(self) -> bool:
         return self._takes.busy or self._operations.busy or self._others.busy
 
-    def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def spawn[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Start a task that `close` waits for."""
         task = self._loop.create_task(work)
         self._tasks.add(task)
@@ -162,7 +160,7 @@ class AsyncTransport(Core, Generic[S]):
         batch_queue.settle(attempt, answer)
         self._dispatch_soon()
 
-    async def exchange(self, exchange: Exchange, pooled: bool = True) -> AsyncGenerator[None, None]:
+    async def exchange(self, exchange: Exchange, pooled: bool = True) -> AsyncGenerator[None]:
         """Send a request, and yield after each part of the answer and each tick. It raises only Problem."""
         connection, reading = None, None
         try:

@@ -17,19 +17,17 @@ import ssl
 import threading
 import time
 from collections.abc import Callable, Generator, Sequence
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import h11
 
 from .._core import Call, Problem
 from .._wire import Json
-from .batching import BATCHES_IN_FLIGHT, Attempt, BatchQueue, Core, S
+from .batching import BATCHES_IN_FLIGHT, Attempt, BatchQueue, Core, Sleepers
 from .http import FAILURES, MAX_IDLE, Exchange, refuse_http2, reuse
 from .lookup import POLL, Address, Trial, start_thread
 from .nodes import Config, Node
 from .watch import Health
-
-T = TypeVar("T")
 
 DOZE = 0.25  # seconds after which a thread looks at its `BatchQueue` although nobody has woken it
 LONGEST_NAP = 1.0  # seconds; the handler of a signal that comes just before a sleep runs only after it
@@ -90,7 +88,7 @@ class _BatchQueue(BatchQueue):
         return call is not None and call.waiter is me
 
 
-class BlockingTransport(Core, Generic[S]):
+class BlockingTransport[S: Sleepers](Core):
     """Belongs to one process. Any thread may use it."""
 
     def __init__(self, config: Config, outage: Health, waiting: S) -> None:
@@ -213,7 +211,7 @@ class BlockingTransport(Core, Generic[S]):
         if self._closed:
             self.disconnect()
 
-    def exchange(self, exchange: Exchange, pooled: bool = True) -> Generator[None, None, None]:
+    def exchange(self, exchange: Exchange, pooled: bool = True) -> Generator[None]:
         """Send a request, and yield after each part of the answer and each tick. Its own errors are Problems."""
         connection = None
         try:
@@ -232,14 +230,14 @@ class BlockingTransport(Core, Generic[S]):
             if connection is not None:
                 connection.socket.close()
 
-    def _idle_connection(self, node: Node) -> "_Connection | None":
+    def _idle_connection(self, node: Node) -> _Connection | None:
         with contextlib.suppress(IndexError):
             while not (connection := self._idle[node].pop()).is_open(self.watch.stale_until):
                 connection.socket.close()
             return connection
         return None
 
-    def _connect(self, exchange: Exchange) -> "_Connection":
+    def _connect(self, exchange: Exchange) -> _Connection:
         poll = self.lookups.start(exchange)
         while (addresses := poll()) is None:
             time.sleep(POLL)
@@ -258,7 +256,7 @@ class BlockingTransport(Core, Generic[S]):
                 return connection
         raise error
 
-    def _open(self, trial: Trial) -> "_Connection":
+    def _open(self, trial: Trial) -> _Connection:
         exchange = trial.exchange
         sock = _dial(trial.address, exchange)
         try:
@@ -312,7 +310,7 @@ class _Connection:
     def __init__(self, sock: socket.socket) -> None:
         self.socket, self.http, self.used_at = sock, h11.Connection(h11.CLIENT), 0.0
 
-    def converse(self, exchange: Exchange) -> Generator[None, None, None]:
+    def converse(self, exchange: Exchange) -> Generator[None]:
         self.write(exchange.encode(self.http), exchange)
         while not exchange.done:
             try:
@@ -342,7 +340,7 @@ class _Connection:
         try:
             self.socket.settimeout(0)
             self.socket.recv(1)
-        except (BlockingIOError, ssl.SSLWantReadError):
+        except BlockingIOError, ssl.SSLWantReadError:
             self.socket.settimeout(tick)
             return True
         except OSError:
@@ -366,7 +364,7 @@ def _is_from_signal_handler(error: BaseException) -> bool:
     return False
 
 
-def _patiently(operation: Callable[..., T], exchange: Exchange, *args: object) -> T:
+def _patiently[T](operation: Callable[..., T], exchange: Exchange, *args: object) -> T:
     """Repeat an operation on a socket, which times out after each tick."""
     while True:
         try:

@@ -36,7 +36,7 @@ class Exchange:
     headers: dict[str, str]
     clock: Clock
     end: float  # on that clock
-    should_leave: Callable[["Exchange"], bool] | None = None  # whether another node would do better
+    should_leave: Callable[[Exchange], bool] | None = None  # whether another node would do better
     repeatable: bool = True  # otherwise, it waits for its node once it is sent
     tries: int = 0  # earlier attempts of its calls
 
@@ -104,7 +104,7 @@ class Exchange:
         try:
             doc = {} if self.status == 204 else json.loads(self.content)
             answer = dict(doc) if 200 <= self.status < 300 else Problem.parse(doc)
-        except (ValueError, LookupError, AttributeError, TypeError):
+        except ValueError, LookupError, AttributeError, TypeError:
             return self.foreign()
         self.note_node()
         return answer

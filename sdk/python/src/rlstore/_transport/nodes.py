@@ -25,7 +25,7 @@ class Node:
     path: str  # that a proxy needs before each route
 
     @classmethod
-    def parse(cls, text: str) -> "Node":
+    def parse(cls, text: str) -> Node:
         try:
             url = urlsplit(text.strip())
             secure, host = url.scheme == "https", (url.hostname or "").encode("idna").decode()

@@ -22,8 +22,8 @@ def _xxhash64(data: bytes) -> int:
     if stripes_end:
         lanes = [_PRIME1 + _PRIME2, _PRIME2, 0, -_PRIME1]
         for stripe in struct.iter_unpack("<4Q", data[:stripes_end]):
-            lanes = list(map(_round, lanes, stripe))
-        h = sum(map(_rotate, lanes, (1, 7, 12, 18)))
+            lanes = list(map(_round, lanes, stripe, strict=True))
+        h = sum(map(_rotate, lanes, (1, 7, 12, 18), strict=True))
         for lane in lanes:
             h = (h ^ _round(0, lane)) * _PRIME1 + _PRIME4
     h += len(data)

@@ -58,7 +58,7 @@ class Waiter:
     was_late: bool = False
     is_paused: bool = False  # as of its latest peek
 
-    def nap(self, until: float) -> Generator[Nap, None, None]:
+    def nap(self, until: float) -> Generator[Nap]:
         yield Nap(until - time.monotonic(), self.alarm)
         self.alarm.clear()
 
@@ -229,7 +229,7 @@ class Line:
 
     def sit_out_pause(
         self, me: Waiter, is_closed: Callable[[], bool], peek: Callable[[], Call[State]]
-    ) -> Generator[Nap | Call[Any], None, None]:
+    ) -> Generator[Nap | Call[Any]]:
         """Keep the line from asking during a long pause. With a turn after it, it would sleep on if that ends early."""
         while me.is_paused and not is_closed():
             sent = time.monotonic()
