@@ -376,8 +376,8 @@ def _patiently[T](operation: Callable[..., T], exchange: Exchange, *args: object
 
 def _dial(address: Address, exchange: Exchange) -> socket.socket:
     """Like socket.create_connection, but with the exchange's clock."""
-    with contextlib.ExitStack() as cleanup:
-        sock = cleanup.enter_context(address.new_socket())
+    sock = address.new_socket()
+    try:  # ExitStack would import a module, which fails while Python shuts down
         if (code := sock.connect_ex(address.target)) in (errno.EINPROGRESS, errno.EWOULDBLOCK):
             with selectors.DefaultSelector() as selector:
                 selector.register(sock, selectors.EVENT_WRITE)
@@ -386,5 +386,7 @@ def _dial(address: Address, exchange: Exchange) -> socket.socket:
             code = sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
         if code:
             raise OSError(code, os.strerror(code))
-        cleanup.pop_all()
-        return sock
+    except BaseException:
+        sock.close()
+        raise
+    return sock
