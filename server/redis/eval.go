@@ -29,7 +29,7 @@ var (
 var builtInScripts = Scripts{
 	"f52a5b566060d79fd321d695df55bc918339c4aa": redisRate,                   // v9.1.2 and v10
 	"054143318f521948424aa25df61d7f7ba835a9d7": {1, 4, (*conn).allowAtMost}, // the same
-	"0ad5736ed1c04aae6ec194376c784b89b8c08a7a": spring,                      // Spring Cloud Gateway 4.3.0 to 5.1.0
+	"0ad5736ed1c04aae6ec194376c784b89b8c08a7a": spring,                      // Spring Cloud Gateway 4.3.0 to 5.1.1
 	"775635cca91092477cbcee85fd800accb6adc4b2": spring,                      // from 4.0.1
 	"76a566c51f92d8f643d16e0ef0101663d5380dba": spring,                      // from 3.0.6
 	"9d491aea731237273f4274f9ed9660b432b23791": spring,                      // from 2.2.3

@@ -97,7 +97,7 @@ func TestOpenAPIIsValidAndAGeneratedTypeScriptClientMakesACall(t *testing.T) {
 	bin := filepath.Join(p.dir, "node_modules", ".bin")
 	p.run(filepath.Join(bin, "validate-api"), "openapi.yaml")
 	p.run(filepath.Join(bin, "openapi-typescript"), "openapi.yaml", "-o", "rlstore.d.ts")
-	p.run(filepath.Join(bin, "tsc"), "--strict", "--skipDefaultLibCheck", "--module", "nodenext", "--target", "es2022",
+	p.run(filepath.Join(bin, "tsc"), "--strict", "--skipDefaultLibCheck", "--module", "nodenext", "--target", "es2024",
 		"client.ts", "example.ts", "call.ts")
 	testutil.Equal(t, "the output", p.run("node", "call.js", startNode(t).HTTPURL()), generatedOutput)
 }
@@ -115,7 +115,7 @@ func manualArgs(t *testing.T, generator string) []string {
 // download runs a goal of Maven's plugin for dependencies.
 func (p clientProject) download(goal string, args ...string) {
 	testutil.NeedProgram(p.t, "mvn")
-	const plugin = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:"
+	const plugin = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:"
 	if _, err := p.try("mvn", append(args, "-q", "-B", plugin+goal)...); err != nil {
 		testutil.SkipOrFail(p.t, "this needs packages from a Maven repository: %v", err)
 	}

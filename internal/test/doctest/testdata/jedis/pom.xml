@@ -3,6 +3,9 @@
   <groupId>com.example</groupId>
   <artifactId>take</artifactId>
   <version>1</version>
+  <properties>
+    <maven.compiler.release>25</maven.compiler.release>
+  </properties>
   <dependencies>
     <dependency>
       <groupId>redis.clients</groupId>
