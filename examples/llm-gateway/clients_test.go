@@ -47,7 +47,7 @@ func fakeProvider(t *testing.T) http.HandlerFunc {
 		usage     = `"usage":{"input_tokens":100,"output_tokens":10}`
 		chatUsage = `"usage":{"prompt_tokens":100,"completion_tokens":10}`
 		hello     = `{"role":"assistant","content":"Hello"}`
-		response  = `{"object":"response","output":[{"type":"message",` +
+		response  = `{"object":"response","output":[{"type":"message","id":"msg_1",` +
 			`"content":[{"type":"output_text","text":"Hello"}]}],` + usage + `}`
 	)
 	event := func(kind, fields string) string {
