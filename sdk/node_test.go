@@ -71,8 +71,8 @@ func checkCommonJS(t *testing.T, dir, module, resolution string) {
 	source := testutil.ReadFile(t, "node/test/consumer.ts")
 	testutil.Must(t, os.WriteFile(filepath.Join(dir, "consumer.ts"), []byte(source), 0o600))
 	mustRunNicely(t, dir, "node", tsc, "--strict", "--skipLibCheck", "--target", "es2020",
-		"--module", module, "--moduleResolution", resolution, "consumer.ts")
-	// Before 20.19, Node.js can't require an ES module.
+		"--module", module, "--moduleResolution", resolution, "--ignoreDeprecations", "6.0", "consumer.ts")
+	// require must load the CommonJS build, because loaders such as Jest's may not accept an ES module.
 	const run = `require("./consumer.js"); if (require("util").types.isModuleNamespaceObject(require("rlstore"))) throw 1`
 	testutil.Contains(t, "the program's output", mustRun(t, dir, nil, "node", "-e", run), "invalid-request")
 }

@@ -23,7 +23,7 @@ for (const fileName of readdirSync(at("src"), { recursive: true }).filter((name)
     [`dist/cjs/${name}.js`, ts.transpileModule, "commonjs"],
     [`dist/cjs/${name}.d.ts`, ts.transpileDeclaration, "commonjs"],
   ]) {
-    const compilerOptions = { target: "es2023", module, strict: true, esModuleInterop: true };
+    const compilerOptions = { target: "es2025", module, strict: true };
     const { outputText, diagnostics } = transpile(source, { fileName, compilerOptions, reportDiagnostics: true });
     if (diagnostics.length > 0) throw new Error(ts.formatDiagnostics(diagnostics, ts.createCompilerHost({})));
     write(path, outputText);

@@ -1,4 +1,4 @@
-// Node.js 20 warns if a signal has more than ten listeners, and workers share one signal among all their jobs.
+// Workers share one signal among all their jobs, and adding or removing a listener scans all of the signal's listeners.
 const callbacks = new WeakMap<AbortSignal, Set<() => void>>();
 
 /** Calls `callback` when `signal` aborts, or at once if it has. It returns a function that you must call at the end. */

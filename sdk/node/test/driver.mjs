@@ -19,8 +19,7 @@ const answer = (result, { remaining, source, receipt, credits, balance, plan, re
 });
 
 async function work(call, signal, { decision, commit }) {
-  const own = AbortSignal.any([signal]); // Node.js warns of many listeners on one signal
-  await sleep(call.hold_ms ?? 0, undefined, { signal: own }).catch(() => signal.throwIfAborted());
+  await sleep(call.hold_ms ?? 0, undefined, { signal }).catch(() => signal.throwIfAborted());
   if (call.commit !== undefined) await commit(call.commit);
   if (call.fail) throw new WorkFailed();
   return answer("allowed", decision);

@@ -7,10 +7,9 @@ import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { fileURLToPath } from "node:url";
 import { Client } from "../dist/index.js";
 
-export const binary = process.env.RLSTORE_BIN ?? fileURLToPath(new URL("../../../bin/rlstore", import.meta.url));
+export const binary = process.env.RLSTORE_BIN ?? join(import.meta.dirname, "../../../bin/rlstore");
 
 let nextPort = Number(process.env.RLSTORE_TEST_PORT ?? 0);
 

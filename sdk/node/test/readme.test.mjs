@@ -5,7 +5,6 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { after, test } from "node:test";
-import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import ts from "typescript";
 import { binary, startNode } from "./node.mjs";
@@ -16,7 +15,7 @@ const node = await startNode();
 const policy = { limits: [{ rate: 1, per: "24h" }] };
 await node.send("PUT", "/v1/policies/api", policy);
 
-const root = fileURLToPath(new URL("..", import.meta.url));
+const root = join(import.meta.dirname, "..");
 const project = mkdtempSync(join(tmpdir(), "rlstore-readme-"));
 mkdirSync(join(project, "node_modules"));
 symlinkSync(root, join(project, "node_modules/rlstore"));

@@ -25,6 +25,6 @@ export async function serve(t, listener) {
 
 /** Returns a promise with a function `open` that fulfills it. */
 export function gate() {
-  let open;
-  return Object.assign(new Promise((resolve) => (open = resolve)), { open });
+  const { promise, resolve } = Promise.withResolvers();
+  return Object.assign(promise, { open: resolve });
 }

@@ -150,7 +150,7 @@ export class Limiter<Args extends unknown[]> {
 
   async #decide(stack: Stack, args: Args, incoming?: NodeRequest): Promise<Verdict> {
     const { policy, key, cost = 1, also, priority, skip, refundIf } = this.#options;
-    const address = (async () => this.#address?.(...args))(); // first, because a hang-up erases it
+    const address = Promise.try(() => this.#address?.(...args)); // first, because a hang-up erases it
     address.catch(() => {}); // it matters only to a request without a key
     const isPeerLost = hasLostPeer(incoming?.socket ?? undefined);
     if (await skip?.(...args)) return {};
@@ -197,7 +197,7 @@ export class Limiter<Args extends unknown[]> {
   async #call<T>(name: "key" | "cost", option: Getter<Args, T>, args: Args): Promise<T> {
     const body = this.#hasNodeRequests ? watchBody(args[0] as NodeRequest) : undefined;
     if (!body) return option(...args);
-    const value = await (async () => option(...args))().finally(body.stop);
+    const value = await Promise.try(option, ...args).finally(body.stop);
     // A key function may look for a token in the body, and then find it in a header.
     const hasKey = name === "key" && !isMissing(value) && !idToKey(value)?.includes("undefined");
     if (!body.wasRead || hasKey) return value;

@@ -113,7 +113,7 @@ export class Charge {
     const buckets = bucketsOf(this.#take, this.#take.options);
     const failed = (error: unknown) => this.#report(`could not ${action} a request`, error);
     const done = keepOpen(this.#client, send).then(() => {}, failed);
-    for (const name of buckets) returns.set(name, (returns.get(name) ?? new Set()).add(done));
+    for (const name of buckets) returns.getOrInsert(name, new Set()).add(done);
     await done;
     for (const name of buckets) {
       returns.get(name)?.delete(done);

@@ -70,7 +70,9 @@ export function clientAddress(
   return addressKey(address);
 }
 
-export type Connection = Partial<Pick<Socket, "remoteAddress" | "localPort" | "destroyed">> & { server?: Server };
+export interface Connection extends Partial<Pick<Socket, "remoteAddress" | "localPort" | "destroyed">> {
+  server?: Server | null;
+}
 
 /** A server on a Unix socket has a path as its address, or none if it has inherited the socket, as from systemd. */
 export function isUnixSocket({ server, remoteAddress }: Connection = {}): boolean {

@@ -39,7 +39,7 @@ class Input {
   }
 }
 
-type Connection = Socket & { [INPUT]?: Input; server?: { httpAllowHalfOpen?: boolean } };
+type Connection = Socket & { [INPUT]?: Input; server: { httpAllowHalfOpen?: boolean } | null };
 
 /** If the caller hangs up during a decision, the application learns of it only afterwards. */
 export function delayHangUp<T>({ req }: ServerResponse, decision: Promise<T>): Promise<T> {

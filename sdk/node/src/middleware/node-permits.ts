@@ -62,7 +62,7 @@ function onProducerEnd(source: Readable & { writableEnded?: boolean }, callback:
   const isFed = isWritable || source._destroy === Readable.prototype._destroy;
   let upstream: Readable | undefined;
   let hasEnded = source.readableEnded;
-  source.prependOnceListener("end", () => (hasEnded = !source.destroyed)); // in Node.js 26, a cancel causes it, too
+  source.prependOnceListener("end", () => (hasEnded = !source.destroyed)); // a cancel emits it, too
   intercept(source, [isWritable ? "end" : "push"], (proceed, name, [chunk]) => {
     if (name === "end" || (isFed && chunk === null)) callback();
     return proceed();

@@ -108,7 +108,7 @@ export class Denials {
     if (this.#keys.size >= MAX_KEYS && now - this.#sweptAt >= SWEEP_EVERY_MS) {
       this.#sweptAt = now;
       const isKept = (take: DeniedTake) => take.times.length > 1 && now <= take.overAt;
-      for (const [name, { takes }] of this.#keys) if (![...takes.values()].some(isKept)) this.#keys.delete(name);
+      for (const [name, { takes }] of this.#keys) if (!takes.values().some(isKept)) this.#keys.delete(name);
     }
     if (this.#keys.size >= MAX_KEYS) return undefined;
     const entry = { takes: new Map<string, DeniedTake>(), forgottenAt: 0, unreported: 0, repeatedAt: 0 };

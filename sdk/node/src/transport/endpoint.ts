@@ -76,7 +76,7 @@ export class Endpoint {
     this.#basePath = this.#url.pathname.replace(/\/$/, "");
     this.#clock = clock;
     this.#secure = this.#url.protocol === "https:";
-    this.#trust = ca ? { ca, allowPartialTrustChain: true } : {}; // ignored before Node.js 20.18 and 22.9
+    this.#trust = ca ? { ca, allowPartialTrustChain: true } : {};
     const pool = { keepAlive: true, timeout: 30_000 }; // drop idle connections before a node or a NAT does
     this.#agent = this.#secure ? new https.Agent({ ...pool, ...this.#trust }) : new http.Agent(pool);
     if (!token) return;

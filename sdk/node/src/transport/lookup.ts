@@ -1,5 +1,4 @@
 import dns, { type LookupAddress } from "node:dns";
-import { setMaxListeners } from "node:events";
 import type { LookupFunction } from "node:net";
 import { after, type Cancel, performance } from "../timers.js";
 
@@ -79,7 +78,6 @@ export class Lookup {
   /** Returns the first address that answers. It pings the next one as soon as one fails or is late. */
   #race(addresses: LookupAddress[]): Promise<LookupAddress | Error> {
     const over = new AbortController();
-    setMaxListeners(0, over.signal); // one for each address
     const untried = [...addresses];
     let failures = 0;
     let cancelTimer: Cancel | undefined;
