@@ -226,7 +226,7 @@ func connectMethod(spec connect.Spec, do func(context.Context) error) connect.Me
 	}}
 }
 
-func connectRecovery(next connect.ServerFunc) connect.ServerFunc {
+func recovery(next connect.ServerFunc) connect.ServerFunc {
 	return func(ctx context.Context, spec connect.Spec, stream connect.ServerStream) (err error) {
 		defer func() {
 			if recover() != nil {
@@ -238,7 +238,7 @@ func connectRecovery(next connect.ServerFunc) connect.ServerFunc {
 }
 
 func connectApp(site, failures middleware, do work) server {
-	rpc := connect.NewServer(connectRecovery, inConnect(site), inConnect(failures))
+	rpc := connect.NewServer(recovery, inConnect(site), inConnect(failures))
 	for _, spec := range connectSpecs {
 		rpc.Register(connectMethod(spec, func(context.Context) error {
 			err := do()
