@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"go.yaml.in/yaml/v4"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/servecmd"

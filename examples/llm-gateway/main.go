@@ -18,7 +18,7 @@ import (
 	"syscall"
 	"time"
 
-	"go.yaml.in/yaml/v4"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"go.yaml.in/yaml/v4"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy/describe"

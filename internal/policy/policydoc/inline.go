@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"go.yaml.in/yaml/v4"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"

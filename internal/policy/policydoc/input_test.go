@@ -55,7 +55,6 @@ func TestOtherFormsAreStoredInTheUsualForm(t *testing.T) {
 			`{"name":"plan/free","limits":[{"rate":1500,"per":"24h"}],"mode":"auto",` +
 				`"hot_keys":["\ud83d\ude00","a\\\/b","“x”"]}`,
 		},
-		usual + "mode: auto\nhot_keys: [a/b]":         {usual + "mode: auto\nhot_keys: [\"a\\/b\"]"},
 		usual + "block_for: 1m\non_unavailable: open": {usual + "block_for: minute\non_unavailable: Open"},
 	} {
 		for _, form := range forms {
@@ -149,6 +148,7 @@ func TestInvisibleCausesAreNamedAndTheirAdviceWorks(t *testing.T) {
 		{"    per", "\t\tper", 10, "not tabs"},
 		{"  - rate", "\t- rate", 9, "not tabs"},
 		{"a/b", "“a/b”", 5, "smart quote"},
+		{"a/b", `"a\/b"`, 5, "backslash"},
 		{"- rate", "– rate", 9, "en dash"},
 		{"mode: ", "mode： ", 6, "full-width"},
 		{"name: a", "name: \ufeffa", 5, "byte order mark"},

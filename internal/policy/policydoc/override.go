@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"go.yaml.in/yaml/v4"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
@@ -82,7 +82,7 @@ func (of OverridesOf) ParseEach(file []byte, visit func(api.Override)) []api.Fie
 	c.readFile(file, "key", func(n *yaml.Node) string {
 		o := c.readOverride(n)
 		if n.Kind == yaml.ScalarNode && n.ShortTag() == "!!str" { // that is how YAML reads a table
-			c.advise(tableAdvice)
+			c.advise(`. If this is CSV, drop its header and write each row as: - {key: "acme", plan: pro}`)
 		}
 		visit(o)
 		if o.Action == api.ActionBan { // it may stand beside an override of the same key
@@ -90,16 +90,11 @@ func (of OverridesOf) ParseEach(file []byte, visit func(api.Override)) []api.Fie
 		}
 		return o.ID().String()
 	})
-	if len(c.errs) == 0 {
-		return nil
+	if len(c.errs) > 0 {
+		return c.errors()
 	}
-	if strings.Contains(c.errs[0].Message, "expected <document start>") { // as after a table's first quoted cell
-		c.advise(tableAdvice)
-	}
-	return c.errors()
+	return nil
 }
-
-const tableAdvice = `. If this is CSV, drop its header and write each row as: - {key: "acme", plan: pro}`
 
 // ParseList reads the elements of a JSON list of overrides. path is the list's name in errors. It returns
 // all overrides or all errors.

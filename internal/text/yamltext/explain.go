@@ -106,6 +106,9 @@ func correct(line string) (corrected, advice string) {
 		what, plain := human.Lookalike(r)
 		isApostrophe := r == '’' && i > 0 && i+1 < len(runes) &&
 			unicode.IsLetter(runes[i-1]) && unicode.IsLetter(runes[i+1])
+		if r == '\\' && i+1 < len(runes) && runes[i+1] == '/' {
+			what = "a backslash before a slash, which only works in JSON; remove it"
+		}
 		if what == "" || isApostrophe {
 			b.WriteRune(r)
 			continue

@@ -5,7 +5,7 @@ import (
 	"encoding/json/jsontext"
 	"io"
 
-	"go.yaml.in/yaml/v4"
+	"go.yaml.in/yaml/v3"
 )
 
 // ParseJSON returns the syntax tree of a JSON object or list, or nil if text is something else or too large.
@@ -17,7 +17,7 @@ func ParseJSON(text []byte) *yaml.Node {
 }
 
 // parseJSON returns the syntax tree of a document that is a JSON object or list, or else nil. The YAML library would
-// be ten times slower, and rejects some JSON, such as surrogate pairs.
+// be ten times slower, and rejects some JSON, such as \/ and surrogate pairs.
 func (d document) parseJSON() *yaml.Node {
 	body := bytes.TrimPrefix(d.text, []byte("---"))
 	if start := bytes.TrimLeft(body, " \t\n"); len(start) == 0 || start[0] != '{' && start[0] != '[' {

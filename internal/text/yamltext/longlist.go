@@ -5,7 +5,7 @@ import (
 	"regexp"
 	"slices"
 
-	"go.yaml.in/yaml/v4"
+	"go.yaml.in/yaml/v3"
 )
 
 // pieceBytes is the size at which a piece of a long list ends, before its next item.

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"sync"
 
-	"go.yaml.in/yaml/v4"
+	"go.yaml.in/yaml/v3" // v4 rejects some files that v3 reads, such as [a]#note, and reports other lines
 
 	"github.com/rlstore/rlstore/api"
 )

@@ -7,12 +7,11 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
 
-	"go.yaml.in/yaml/v4" // unlike v2, it knows the line of each node
+	"go.yaml.in/yaml/v3" // unlike v2, it knows the line of each node
 )
 
 // Warning is about a part of a file that is ignored, or that doesn't mean what it seems to.
@@ -230,12 +229,9 @@ func (l *linter) merged(value *yaml.Node) map[string]field {
 
 // checkNumber warns if a number loses its fraction, or is octal because of a leading zero.
 func (l *linter) checkNumber(f field) {
-	var value float64
+	var read uint32
 	written, err := strconv.ParseFloat(strings.ReplaceAll(f.value.Value, "_", ""), 64)
-	if err != nil || f.value.Decode(&value) != nil || value < 0 || value > math.MaxUint32 { // Parse rejects it
-		return
-	}
-	if read := uint32(value); float64(read) != written {
+	if err == nil && f.value.Decode(&read) == nil && float64(read) != written {
 		l.warnf(f.key.Line, "%s: %s is read as %d", f.key.Value, f.value.Value, read)
 	}
 }

@@ -3,7 +3,7 @@ package rules
 import (
 	"fmt"
 
-	"go.yaml.in/yaml/v2" // as in the original; later versions reject some files that it accepts
+	"go.yaml.in/yaml/v2" // as in the original; v3 rejects some files that it accepts
 
 	"github.com/rlstore/rlstore/internal/text/textfile"
 )

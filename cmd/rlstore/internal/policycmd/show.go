@@ -11,7 +11,7 @@ import (
 	"slices"
 
 	"github.com/spf13/cobra"
-	"go.yaml.in/yaml/v4"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
