@@ -87,7 +87,7 @@ func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if r.ContentLength != 0 {
-		x.upload = &upload{ReadCloser: r.Body}
+		x.upload = &upload{body: r.Body}
 		_ = http.NewResponseController(w).EnableFullDuplex() // the response may begin before the upload ends
 	}
 	cleanHeaders(r, x.visitor)

@@ -13,12 +13,22 @@ const discardTime = time.Second
 
 // upload is a request body that remembers how reading it has ended.
 type upload struct {
-	io.ReadCloser
-	isDone, hasFailed atomic.Bool
+	body                        io.Reader
+	isDone, hasFailed, isClosed atomic.Bool
+}
+
+// Close only stops the forwarding. Closing the server's body would wait for the visitor to send the rest, and so delay
+// an early response. The server closes it after the handler.
+func (u *upload) Close() error {
+	u.isClosed.Store(true)
+	return nil
 }
 
 func (u *upload) Read(b []byte) (int, error) {
-	n, err := u.ReadCloser.Read(b)
+	if u.isClosed.Load() {
+		return 0, http.ErrBodyReadAfterClose
+	}
+	n, err := u.body.Read(b)
 	if err == io.EOF {
 		u.isDone.Store(true)
 	} else if err != nil {
@@ -36,6 +46,6 @@ func (x *exchange) discardUpload() {
 		rc := http.NewResponseController(x.w)
 		_ = rc.Flush()
 		_ = rc.SetReadDeadline(time.Now().Add(discardTime))
-		_, _ = io.Copy(io.Discard, x.upload)
+		_, _ = io.Copy(io.Discard, x.upload.body)
 	}
 }
