@@ -25,6 +25,16 @@ jobs:
         with:
           fetch-depth: 0 # the compatibility tests build old releases
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: "26"
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: "25"
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none

@@ -1,6 +1,7 @@
 package envoy
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"os"
@@ -154,7 +155,7 @@ func (p *controlPlane) serve(socket string, creds credentials.TransportCredentia
 	l, err := net.Listen("unix", socket)
 	testutil.Must(p.t, err)
 	server := grpc.NewServer(grpc.Creds(creds))
-	callbacks := xds.CallbackFuncs{StreamRequestFunc: func(_ int64, r *discovery.DiscoveryRequest) error {
+	callbacks := xds.CallbackFuncs{StreamRequestFunc: func(_ context.Context, _ int64, r *discovery.DiscoveryRequest) error {
 		p.last.Store(r)
 		p.requests.Add(1)
 		return nil
