@@ -147,6 +147,31 @@ func testInterimResponsesReachOnlyThoseWhoKnowThem(t *testing.T, h home) {
 	}
 }
 
+func testContinueArrivesBeforeAnEarlyResponse(t *testing.T, h home) {
+	p := startProxied(t, h.url, startRawApp(t, func(conn net.Conn, requests *bufio.Reader) {
+		r, _ := http.ReadRequest(requests)
+		io.WriteString(conn, "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\n")
+		io.Copy(conn, r.Body)
+	}), nil)
+	for range 30 {
+		conn := dial(t, p.addr, "PUT / HTTP/1.1\r\nHost: h\r\nExpect: 100-continue\r\nContent-Length: 4\r\n\r\n")
+		responses := bufio.NewReader(conn)
+		res, err := http.ReadResponse(responses, nil)
+		testutil.Must(t, err)
+		if res.StatusCode != http.StatusContinue {
+			t.Fatalf("the first status is %d", res.StatusCode)
+		}
+		io.WriteString(conn, "echo")
+		for res.StatusCode == http.StatusContinue {
+			res, err = http.ReadResponse(responses, nil)
+			testutil.Must(t, err)
+		}
+		body, err := io.ReadAll(res.Body)
+		testutil.Must(t, err)
+		testutil.Equal(t, "the body", string(body), "echo")
+	}
+}
+
 func testUnusualHeadersPass(t *testing.T, h home) {
 	c := startRawApp(t, func(conn net.Conn, requests *bufio.Reader) {
 		if r, err := http.ReadRequest(requests); err == nil {

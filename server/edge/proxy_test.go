@@ -108,6 +108,7 @@ func TestTheReverseProxy(t *testing.T) {
 		"ignores the body of a HEAD":      testTheBodyOfAHeadAnswersNoOtherRequest,
 		"sends a broken response's start": testABrokenResponseKeepsItsStatus,
 		"filters interim responses":       testInterimResponsesReachOnlyThoseWhoKnowThem,
+		"lets an upload continue":         testContinueArrivesBeforeAnEarlyResponse,
 		"keeps what a signature covers":   testUnusualHeadersPass,
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -72,10 +72,15 @@ func rewrite(pr *httputil.ProxyRequest) {
 }
 
 // filterInterimResponses drops responses such as 103 Early Hints unless the peer is a visitor that speaks HTTP/1.1.
-// nginx before 1.29 takes them for the final response. net/http sends its own 100 Continue.
+// nginx before 1.29 takes them for the final response.
 func (x *exchange) filterInterimResponses(out *http.Request) {
 	trace := httptrace.ContextClientTrace(out.Context()) // from [httputil.ReverseProxy]
 	forward := trace.Got1xxResponse
+	if x.r.ProtoAtLeast(1, 1) {
+		// net/http would send 100 Continue at the first read of the body, which may come after the final response.
+		// This hook runs before that read, so the visitor gets only one.
+		trace.Got100Continue = func() { _ = forward(http.StatusContinue, nil) }
+	}
 	trace.Got1xxResponse = func(status int, h textproto.MIMEHeader) error {
 		if status == http.StatusContinue || x.visitor.viaProxy || !x.r.ProtoAtLeast(1, 1) {
 			return nil
