@@ -82,7 +82,7 @@ func testAPermitLastsAsLongAsItsResponse(t *testing.T, h home) {
 		testutil.Must(t, err)
 		testutil.Equal(t, "the stream's status", res.StatusCode, status)
 		p.want(t, "GET /", 429)
-		p.api.want(t, "GET /metrics", 200, "rlstore_proxy_open_requests 1\n")
+		p.api.await(t, "GET /metrics", "rlstore_proxy_open_requests 1\n") // the denial may still count
 		conn.Close()
 		p.api.await(t, "GET /metrics", "rlstore_proxy_open_requests 0\n")
 		testutil.Eventually(t, "the permit is free", func() bool { return p.send(t, "GET /").status == 200 })
