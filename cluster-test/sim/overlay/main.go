@@ -54,7 +54,7 @@ var simulatedState uint64
 //go:nosplit
 func simulatedRand() uint64 {
 	simulatedState += 0xa0761d6478bd642f
-	hi, lo := math.Mul64(simulatedState, simulatedState^0xe7037ed1a0b428db)
+	hi, lo := bits.Mul64(simulatedState, simulatedState^0xe7037ed1a0b428db)
 	return hi ^ lo
 }
 
