@@ -21,7 +21,7 @@ mkdir -p "$tree"
 git ls-files --cached --others --exclude-standard | grep -vE "$old" | tar -cT - | tar -xC "$tree"
 git ls-tree -r --name-only "$release" | grep -E "$old" | xargs git archive "$release" | tar -xC "$tree"
 git ls-tree -r --name-only "$release" | grep -E "$old" | (cd "$tree" && xargs perl -pi -e '
-	BEGIN { open my $list, "<", "cluster-test/compat/reworded.txt" or die; @pairs = map { chomp; [split /\t/] } grep { !/^#/ } <$list> }
+	BEGIN { open my $list, "<", "cluster-test/compat/reworded.txt" or die; @pairs = map { chomp; s/\\n/\n/g; [split /\t/] } grep { !/^#/ } <$list> }
 	for my $pair (@pairs) { s/\Q$pair->[0]\E/$pair->[1]/g }')
 ln -s "$root/sdk/node/node_modules" "$tree/sdk/node/"
 cd "$tree"
