@@ -23,8 +23,8 @@ check: ## run the linters, the race detector, and the tests that are slow or nee
 		then cluster python "node scenarios guides" tagged then "provider outages timeouts"
 
 .PHONY: release-check
-release-check: ## before a release, test the data of all older ones, the last one's own tests, and real hosts; needs root
-	@$(SUITE) "build modules releases oldtests hosts vms"
+release-check: ## before a release, test the data of all older ones, the last one's own tests, the checkers, and real hosts; needs root
+	@$(SUITE) "build modules long releases oldtests hosts vms"
 
 .PHONY: fmt
 fmt: ## format the Go files

@@ -77,6 +77,7 @@ func Check(in Input) Violations {
 	c.checkChargedOnce()
 	c.checkOwners(c.places)
 	c.checkOffLog()
+	c.checkRemembered()
 	c.checkUsage()
 	c.checkSets(c.places)
 	for _, s := range c.shards {

@@ -235,11 +235,13 @@ var mistakes = map[check.Kind]map[string]func(r *recording){
 		"it is in the log before its call": func(r *recording) { r.moveTo("reset", r.now) },
 	},
 	check.WrongPlace: {
-		"the log has another key":         func(r *recording) { r.ops["allowed"].Key = "other" },
-		"the log has another TTL":         func(r *recording) { r.ops["permit"].TTLMS++ },
-		"a first commit is a duplicate":   func(r *recording) { r.ops["commit"].Answer.Duplicate = true },
-		"an atomic batch is split":        func(r *recording) { r.ops["atomic"].Atomic++ },
-		"a take uses another key's lease": func(r *recording) { r.ops["from lease"].Key = "other" },
+		"a cached denial of a smaller take": func(r *recording) { r.ops["remembered"].Cost-- },
+		"a cached denial of another key":    func(r *recording) { r.ops["remembered"].Key = "other" },
+		"the log has another key":           func(r *recording) { r.ops["allowed"].Key = "other" },
+		"the log has another TTL":           func(r *recording) { r.ops["permit"].TTLMS++ },
+		"a first commit is a duplicate":     func(r *recording) { r.ops["commit"].Answer.Duplicate = true },
+		"an atomic batch is split":          func(r *recording) { r.ops["atomic"].Atomic++ },
+		"a take uses another key's lease":   func(r *recording) { r.ops["from lease"].Key = "other" },
 	},
 	check.OnePlaceTwice: {
 		"two takes have one answer": func(r *recording) { r.repeat("allowed") },
@@ -295,6 +297,11 @@ var mistakes = map[check.Kind]map[string]func(r *recording){
 	},
 	check.WrongSource: {
 		"a closed policy fails open": func(r *recording) { r.ops["soft"].Answer.Source = api.SourceOpen },
+		"the cache allows a take":    func(r *recording) { r.ops["remembered"].Answer.Allowed = true },
+		"a cached take may wait":     func(r *recording) { r.ops["remembered"].MaxWaitMS = 1 },
+	},
+	check.StaleDenial: {
+		"after remember_denials": func(r *recording) { r.moveTo("remembered", r.now+1e9) },
 	},
 	check.WrongUsage: {
 		"a token is lost":           func(r *recording) { r.History.Listings[0].Rows[0].Used-- },

@@ -10,7 +10,8 @@
 //     (replay.go). Together with 2, this makes the history linearizable.
 //  5. Every operation in the logs belongs to a request whose caller was not told "not applied" (owner.go).
 //  6. No limit admitted more than it promises. This doesn't use the oracle's arithmetic (bound.go).
-//  7. Takes that were decided without the log stayed within the promise of their mode (offlog.go).
+//  7. Takes that were decided without the log stayed within the promise of their mode (offlog.go), and a cached
+//     denial repeats a recent one in a log (remembered.go).
 //  8. Every usage listing matches the billing checker ([BillingChecker]), which totals what callers were told
 //     (billing*.go). The parts of each row add up, credits add up and are spent only once, headroom is preserved, and
 //     an organization's usage equals that of its users.

@@ -14,9 +14,11 @@ import (
 
 // This file checks takes that were decided without the log: from a lease, a soft bucket, or by an outage fallback.
 
-// mayHaveBeenSent reports whether a take that was decided elsewhere may also be in the log. Takes from a lease are
-// never sent.
-func (op *Op) mayHaveBeenSent() bool { return op.offLog() && op.Answer.Source != api.SourceLease }
+// mayHaveBeenSent reports whether a take that was decided elsewhere may also be in the log. Takes from a lease and
+// cached denials are never sent.
+func (op *Op) mayHaveBeenSent() bool {
+	return op.offLog() && op.Answer.Source != api.SourceLease && !op.isRemembered()
+}
 
 // isInternal reports whether a place belongs to an operation that a node or client sends on its own, such as
 // getting a lease. It may arrive after its policy has become strict.
@@ -54,7 +56,7 @@ func (c *checker) checkOffLog() {
 	banned := c.bannedTakes()
 	for _, op := range c.History.Ops {
 		name := oracle.BucketName{Policy: op.Policy, Key: op.Key}
-		if op.Kind != wire.Take || op.Outcome != Done {
+		if op.Kind != wire.Take || op.Outcome != Done || op.isRemembered() {
 			continue
 		}
 		a := op.Answer

@@ -57,6 +57,8 @@ func record(t *testing.T) *recording {
 	}
 	r.send("allowed", take("bucket", "k", 8))
 	r.send("denied", take("bucket", "k", 8))
+	r.fromMemory("remembered", take("bucket", "k", 8), api.SourceRemembered, r.ops["denied"].Answer.Commit)
+	r.ops["remembered"].Answer.Allowed = false
 	r.send("peek", &check.Op{Kind: wire.Peek, Policy: "bucket", Key: "k"})
 	r.ops["peek"].Stale = true
 	r.send("reset", &check.Op{Kind: wire.Reset, Policy: "bucket", Key: "k"})
@@ -127,6 +129,8 @@ func (r *recording) put(name, mode string, l api.Limit, pool ...api.Limit) {
 		Name: name, Mode: mode, Limits: []api.Limit{l}, Pool: pool, OnUnavailable: "closed", Enforcement: "enforce",
 	}
 	switch mode {
+	case "strict":
+		p.RememberDenials = api.Duration(time.Second)
 	case "leased":
 		p.LeaseTTL = api.Duration(time.Second)
 	case "soft":

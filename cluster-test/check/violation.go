@@ -30,6 +30,7 @@ const (
 	DoubleCharge     Kind = "double-charge"     // a request was charged twice
 	OverAdmitted     Kind = "over-admitted"     // a limit admitted too much
 	OverSpent        Kind = "over-spent"        // more was spent from a lease than it had, or after its end
+	StaleDenial      Kind = "stale-denial"      // a denial was repeated for longer than its wait or its policy allows
 	Starved          Kind = "starved"           // a caller was rejected because of what others use
 	WrongSource      Kind = "wrong-source"      // the policy doesn't allow how a take was decided
 	WrongUsage       Kind = "wrong-usage"       // a listing differs from what callers were served

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -36,16 +37,17 @@ type Catalog struct {
 	repair    [2]string            // the member and the action of the last one
 
 	revisions   map[policyRevision]*resolved
-	deletions   map[string]int      // by policy
-	histories   map[string]*history // by policy
-	memoryModes map[string]bool     // see HadMemoryMode
+	deletions   map[string]int           // by policy
+	histories   map[string]*history      // by policy
+	memoryModes map[string]bool          // see HadMemoryMode
+	remembering map[string]time.Duration // see LongestRemembering
 }
 
 // NewCatalog returns an empty catalog.
 func NewCatalog() *Catalog {
 	return &Catalog{
 		current: map[string]*api.Policy{}, overrides: map[string]Overrides{}, removed: map[string]bool{},
-		histories: map[string]*history{},
+		histories: map[string]*history{}, remembering: map[string]time.Duration{},
 		revisions: map[policyRevision]*resolved{}, deletions: map[string]int{}, memoryModes: map[string]bool{},
 	}
 }
@@ -81,6 +83,10 @@ func (c *Catalog) Deletions(policy string) int { return c.deletions[policy] }
 
 // HadMemoryMode reports whether any revision of a policy had another mode than strict.
 func (c *Catalog) HadMemoryMode(policy string) bool { return c.memoryModes[policy] }
+
+// LongestRemembering returns the longest remember_denials of any revision of a policy. A node applies its own
+// revision's value to a denial, and the answer doesn't name that revision.
+func (c *Catalog) LongestRemembering(policy string) time.Duration { return c.remembering[policy] }
 
 // resolved holds a policy and its overrides at a revision.
 type resolved struct {
@@ -260,6 +266,7 @@ func (c *Catalog) addPart(whole, doc *api.Policy) {
 	r.overrides = c.overrides[whole.Name] // they apply to anonymous takes, too
 	c.revisions[policyRevision{doc.Name, doc.Revision}] = r
 	c.memoryModes[doc.Name] = c.memoryModes[doc.Name] || r.policy.Mode != wire.ModeStrict
+	c.remembering[doc.Name] = max(c.remembering[doc.Name], time.Duration(whole.RememberDenials))
 }
 
 // limitsOfPlan returns the limits of a policy with the rates of a plan.

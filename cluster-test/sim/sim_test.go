@@ -23,6 +23,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/check"
 	"github.com/rlstore/rlstore/internal/test/evidence"
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -92,6 +93,9 @@ func TestSeeds(t *testing.T) {
 		if total.Ops[calls] == 0 {
 			t.Errorf("no pipeline to a follower ever had %s", calls)
 		}
+	}
+	if total.Ops["from "+api.SourceRemembered] == 0 {
+		t.Error("no take was answered with a cached denial")
 	}
 	for _, s := range steps {
 		if last-first+1 >= 500 && total.Faults[s.faultName()] == 0 {

@@ -44,7 +44,9 @@ type Caller struct {
 // Run sends requests until ctx ends, and waits for the last answer.
 func (c *Caller) Run(ctx context.Context) {
 	for c.pause(ctx) {
-		switch k := c.rng.IntN(145); {
+		switch k := c.rng.IntN(147); {
+		case k > 144:
+			c.insist()
 		case k > 100:
 			c.Shop()
 		case k == 100:
@@ -152,6 +154,31 @@ func (c *Caller) plainOp() {
 		c.viaClient(op)
 	} else {
 		c.viaJSON(op, 1+c.rng.IntN(8))
+	}
+}
+
+// insist repeats one take through one process, so that a policy with remember_denials caches its denial.
+func (c *Caller) insist() {
+	take := c.newOp(wire.Take)
+	take.RequestID, take.MaxWaitMS, take.Costs = "", 0, nil
+	take.Cost = pick(c.rng, []int64{3, 5, 20})
+	if c.rng.IntN(3) == 0 {
+		take.Policy = "slow"
+	}
+	node, usesClient := c.anyNode(requestTimeout), c.rng.IntN(2) == 0
+	for range 8 + c.rng.IntN(8) {
+		op := new(*take)
+		if usesClient {
+			c.viaClient(op)
+		} else {
+			c.record(op, func() (*oracle.Answer, error) { return node.Send(op) })
+		}
+		if op.Outcome != check.Done {
+			return
+		}
+		if op.Answer.Source == api.SourceRemembered { // so that some takes come after the cache has expired
+			time.Sleep(upTo(c.rng, 200*time.Millisecond))
+		}
 	}
 }
 

@@ -26,6 +26,9 @@ var storeChanges = []change{
 			l.Enforcement = pick(rng, []string{"", "shadow"})
 		}
 	},
+	func(rng *rand.Rand, p *api.Policy) {
+		p.RememberDenials = pick(rng, []api.Duration{0, millis(rng, 10, 3000)})
+	},
 	func(rng *rand.Rand, p *api.Policy) { p.TimeZone = pick(rng, zones) },
 	func(rng *rand.Rand, p *api.Policy) { p.Headers = pick(rng, [][]string{nil, {"x-ratelimit"}}) },
 	func(rng *rand.Rand, p *api.Policy) {

@@ -32,13 +32,13 @@ const (
 
 // NewPolicies returns random policies.
 func NewPolicies(rng *rand.Rand) Policies {
-	window := api.Policy{Name: "window", MaxKeys: 10, Limits: []api.Limit{
+	window := api.Policy{Name: "window", MaxKeys: 10, RememberDenials: millis(rng, 100, 1000), Limits: []api.Limit{
 		{Name: "a", Algorithm: "fixed_window", Rate: 30, Per: api.Duration(2 * time.Second)},
 		{Name: "b", Algorithm: "sliding_window", Rate: 20, Per: api.Duration(time.Second)},
 	}}
 	ps := Policies{
 		general: []api.Policy{
-			{Name: "tight", Limits: oneBucket(7, 100*time.Millisecond, 5)},
+			{Name: "tight", RememberDenials: millis(rng, 10, 1000), Limits: oneBucket(7, 100*time.Millisecond, 5)},
 			{Name: "wide", Limits: oneBucket(200, time.Second, 50)},
 			{Name: "ns/double", Limits: []api.Limit{drawLimit(rng, "a"), drawLimit(rng, "b")}},
 			window,
@@ -49,7 +49,7 @@ func NewPolicies(rng *rand.Rand) Policies {
 		}},
 		plain: []api.Policy{
 			{Name: "fast", Limits: oneBucket(1+rng.Int64N(9), 100*time.Millisecond, 8)},
-			{Name: "slow", Limits: oneBucket(1+rng.Int64N(9), time.Second, 30)},
+			{Name: "slow", RememberDenials: millis(rng, 100, 3000), Limits: oneBucket(1+rng.Int64N(9), time.Second, 30)},
 			{Name: budget, Limits: oneBucket(1, year, budgetTokens)},
 			{Name: "two", Limits: []api.Limit{
 				bucket("second", 1+rng.Int64N(9), time.Second, 8), bucket("minute", 100, time.Minute, 30),
