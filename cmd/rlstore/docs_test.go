@@ -131,6 +131,17 @@ func TestEveryCommandHasAnExample(t *testing.T) {
 	}
 }
 
+func TestTheHelpShowsBooleanFlagsWithoutAValue(t *testing.T) {
+	root, leaves := allCommands()
+	for _, c := range append(leaves, root) {
+		c.InitDefaultHelpFlag()
+		c.InitDefaultVersionFlag()
+		if usage := c.UsageString(); !strings.Contains(usage, "--help ") || strings.Contains(usage, "true|false") {
+			t.Errorf("the help of %s is:\n%s", c.CommandPath(), usage)
+		}
+	}
+}
+
 func TestReferenceHasEveryExitCode(t *testing.T) {
 	var have, documented []string
 	for _, code := range []int{

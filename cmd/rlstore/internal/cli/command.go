@@ -120,6 +120,7 @@ func init() { cobra.EnableCommandSorting = false } // the most useful commands c
 // hideUnusedFlags hides global flags from a command's help if the command doesn't use them.
 func hideUnusedFlags(show func(*cobra.Command) error) func(*cobra.Command) error {
 	return func(cmd *cobra.Command) error {
+		wrapFlags(cmd) // cobra has added --help by now, and pflag shows an unwrapped Boolean with [=true|false]
 		if has(cmd, Offline) {
 			cmd.Root().PersistentFlags().VisitAll(func(f *pflag.Flag) {
 				f.Hidden = f.Name != "output" || has(cmd, PrintsNothing)
