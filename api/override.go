@@ -31,8 +31,6 @@ type Override struct {
 	// Until is an absolute alternative to TTL: a date and time, or [UntilRenewal]. Responses use RFC 3339.
 	Until string `json:"until,omitempty"`
 
-	// Merge matters only before format 11, where it keeps a write that names every limit from replacing the terms.
-	Merge bool `json:"merge,omitempty"`
 	// LimitFields is added to Limits in a request. It can set a zero, as in {"name": "month", "overage": false}.
 	LimitFields []map[string]any `json:"-"`
 

@@ -21,7 +21,7 @@ import (
 var recordFormat = flag.Bool("record-format", false, "record the missing logs of a format that is not released")
 
 // releasedFormat is the newest format of the latest release.
-const releasedFormat = 10
+const releasedFormat = 11
 
 // The records of a recorded log.
 const (

@@ -25,7 +25,7 @@ func (h *Handler) refuseHazards(r *request, e editRequest, find func(hazards.Sto
 	}
 	now, lookup := h.Catalog.CatalogTime(), policyLookup{h: h, r: r}
 	stored := hazards.Stored{
-		Policy: &p.Doc, Format: view.Format, Overrides: p.Overrides(now), Exemptions: p.Exemptions(now),
+		Policy: &p.Doc, Overrides: p.Overrides(now), Exemptions: p.Exemptions(now),
 		Covering: func(id api.OverrideID) []*api.Override {
 			if id.Action != api.ActionBan {
 				return p.Stacks(id, now)

@@ -81,24 +81,6 @@ func TestEditsThatWouldSurpriseACustomerNeedForce(t *testing.T) {
 	}
 }
 
-func TestBillingEventsPassOnceAKeyAndItsTagHavePlans(t *testing.T) {
-	s := openShop(t, newNodeInFormat(t, unfinalized), shopPolicy)
-	s.write(`"key":"{acme}","plan":"pro"`, `"key":"{acme}*","plan":"pro"`)
-	s.finalize()
-	s.write(`"key":"{acme}*","plan":"metered"`, `"key":"{acme}",`+downgrade, `"key":"{acme}","plan":"free"`)
-}
-
-func TestAnOlderListDoesNotGainOverageWhenAFileReplacesIt(t *testing.T) {
-	const file = `"from_file":true,`
-	for _, origin := range []string{"", file} {
-		s := openOldShop(t, `{`+strings.Replace(shopLimits, `"keep":12`, `"keep":12,"overage":true`, 1)+`}`)
-		s.write(origin + allLimits)
-		s.finalize()
-		edited := strings.Replace(allLimits, `"rate":7,`, `"rate":8,`, 1)
-		wantProblem(t, s.try(file+edited), api.NeedsForce, "add overage: true or overage: false")
-	}
-}
-
 func TestAFileCanChangeAPeriodInThePolicyAndInItsContract(t *testing.T) {
 	const daily = `"algorithm":"fixed_window","per":"24h"`
 	s := openShop(t, newTestNode(t), shopPolicy)

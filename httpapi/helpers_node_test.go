@@ -45,9 +45,8 @@ type testNode struct {
 	fail      error                                   // if not nil, all batches fail with it
 	intercept func(shard uint32, p *limiter.Proposal) // if not nil, it gets all batches
 	checks    []api.ReadinessCheck
-	staleView *catalogfsm.View               // if not nil, this node's copy of the catalog, which is out of date
-	changeErr error                          // if not nil, changes of the catalog fail with it
-	onChange  func(catalogfsm.Command) error // if not nil, it gets each change first, and may fail it
+	staleView *catalogfsm.View // if not nil, this node's copy of the catalog, which is out of date
+	changeErr error            // if not nil, changes of the catalog fail with it
 }
 
 const testPolicies = `
@@ -217,11 +216,6 @@ func (node *testNode) ChangeCatalog(_ context.Context, c catalogfsm.Command) (ca
 	defer node.mu.Unlock()
 	if node.changeErr != nil {
 		return catalogfsm.Result{}, node.changeErr
-	}
-	if node.onChange != nil {
-		if err := node.onChange(c); err != nil {
-			return catalogfsm.Result{}, err
-		}
 	}
 	return node.Change(c)
 }

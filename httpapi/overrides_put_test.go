@@ -10,21 +10,10 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/policy/describe"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
-
-// unfinalized is the format of 0.16.0.
-const unfinalized = 10
-
-func inEachFormat(t *testing.T, test func(t *testing.T, node *testNode)) {
-	t.Helper()
-	for _, format := range []uint8{unfinalized, header.Newest} {
-		t.Run(fmt.Sprint("format ", format), func(t *testing.T) { test(t, newNodeInFormat(t, format)) })
-	}
-}
 
 const (
 	shopLimits = `"limits":[{"name":"burst","rate":10,"per":"1s","burst":20},
@@ -106,69 +95,60 @@ func (s shop) wantLimits(key, want string) {
 	testutil.Equal(s.t, "the limits of "+key, strings.Join(limits, ", "), want)
 }
 
-func TestAMergeKeepsThePlansOverageAndBillingDay(t *testing.T) {
-	inEachFormat(t, func(t *testing.T, node *testNode) {
-		s := openShop(t, node, shopPolicy)
-		s.write(`"plan":"metered","starts_on":17`, `"ttl":"1h",`+mergeBurst)
-		s.wantLimits("k", "burst 10/900, month 500+ on 17")
-		s.write(`"ttl":"2h","merge":true,"limits":[{"name":"month","overage":false}]`)
-		s.wantLimits("k", "burst 10/900, month 500 on 17")
+// Clients of 0.17.0 may send merge.
+func TestAChangeKeepsThePlansOverageAndBillingDay(t *testing.T) {
+	s := openShop(t, newTestNode(t), shopPolicy)
+	s.write(`"plan":"metered","starts_on":17`, `"ttl":"1h",`+mergeBurst)
+	s.wantLimits("k", "burst 10/900, month 500+ on 17")
+	s.write(`"ttl":"2h","merge":true,"limits":[{"name":"month","overage":false}]`)
+	s.wantLimits("k", "burst 10/900, month 500 on 17")
 
-		s.write(`"key":"vip:*","plan":"metered"`, `"key":"vip:1","ttl":"1h",`+mergeBurst)
-		s.wantLimits("vip:1", "burst 10/900, month 500+")
-	})
+	s.write(`"key":"vip:*","plan":"metered"`, `"key":"vip:1","ttl":"1h",`+mergeBurst)
+	s.wantLimits("vip:1", "burst 10/900, month 500+")
 }
 
 func TestAChangeThatCannotApplyIsInvalid(t *testing.T) {
-	inEachFormat(t, func(t *testing.T, node *testNode) {
-		s := openShop(t, node, shopPolicy)
-		for limits, want := range map[string]string{
-			`{"name":"brust","rate":5}`:   "use burst or month",
-			`{"rate":5}`:                  "say which limit",
-			`{"rate":0}`:                  "say which limit",
-			`{"name":"burst"}`:            "changes nothing",
-			`{"name":"month","burst":5}`:  "only token_bucket",
-			`{"name":"burst","rate":"?"}`: "rate",
-		} {
-			wantProblem(t, s.try(`"merge":true,"limits":[`+limits+`]`), api.InvalidPolicy, want)
-		}
-		stale := s.put("/v1/policies/p/overrides", `{"key":"k",`+mergeBurst+`}`, `If-Match: "1"`)
-		wantProblem(t, stale, api.RevisionConflict, "")
-		wantProblem(t, s.put("/v1/policies/none/overrides", `{"key":"k",`+mergeBurst+`}`), api.UnknownPolicy, "")
-	})
+	s := openShop(t, newTestNode(t), shopPolicy)
+	for limits, want := range map[string]string{
+		`{"name":"brust","rate":5}`:   "use burst or month",
+		`{"rate":5}`:                  "say which limit",
+		`{"rate":0}`:                  "say which limit",
+		`{"name":"burst"}`:            "changes nothing",
+		`{"name":"month","burst":5}`:  "only token_bucket",
+		`{"name":"burst","rate":"?"}`: "rate",
+	} {
+		wantProblem(t, s.try(`"merge":true,"limits":[`+limits+`]`), api.InvalidPolicy, want)
+	}
+	stale := s.put("/v1/policies/p/overrides", `{"key":"k",`+mergeBurst+`}`, `If-Match: "1"`)
+	wantProblem(t, stale, api.RevisionConflict, "")
+	wantProblem(t, s.put("/v1/policies/none/overrides", `{"key":"k",`+mergeBurst+`}`), api.UnknownPolicy, "")
 }
 
 func TestAnUnnamedRate0AmongSeveralLimitsDeniesAllTakes(t *testing.T) {
-	inEachFormat(t, func(t *testing.T, node *testNode) {
-		wantFields(t, openShop(t, node, shopPolicy).try(`"limits":[{"rate":0}]`), 201, `{"action":"deny"}`)
-	})
+	wantFields(t, openShop(t, newTestNode(t), shopPolicy).try(`"limits":[{"rate":0}]`), 201, `{"action":"deny"}`)
 }
 
 func TestConcurrentChangesAllTakeEffect(t *testing.T) {
-	inEachFormat(t, func(t *testing.T, node *testNode) {
-		s := openShop(t, node, shopPolicy)
-		for i := range 20 {
-			key := fmt.Sprint("k", i)
-			var writers sync.WaitGroup
-			for _, limit := range []string{`{"name":"burst","rate":11}`, `{"name":"month","rate":101}`} {
-				writers.Go(func() { s.try(fmt.Sprintf(`"key":%q,"limits":[%s]`, key, limit)) })
-			}
-			writers.Wait()
-			s.wantLimits(key, "burst 11/20, month 101")
+	s := openShop(t, newTestNode(t), shopPolicy)
+	for i := range 20 {
+		key := fmt.Sprint("k", i)
+		var writers sync.WaitGroup
+		for _, limit := range []string{`{"name":"burst","rate":11}`, `{"name":"month","rate":101}`} {
+			writers.Go(func() { s.try(fmt.Sprintf(`"key":%q,"limits":[%s]`, key, limit)) })
 		}
-	})
+		writers.Wait()
+		s.wantLimits(key, "burst 11/20, month 101")
+	}
 }
 
 func TestAnUnnamedChangeFitsKeysWithAndWithoutAPlan(t *testing.T) {
-	inEachFormat(t, func(t *testing.T, node *testNode) {
-		s := openShop(t, node, `{"limits":[{"name":"own","rate":10,"per":"1s"}],"plans":{"pro":[{"rate":50}]},
+	s := openShop(t, newTestNode(t), `{"limits":[{"name":"own","rate":10,"per":"1s"}],"plans":{"pro":[{"rate":50}]},
 			"anonymous":{"limits":[{"name":"guest","rate":1,"per":"1s"}]}}`)
-		s.write(`"plan":"pro"`, `"ttl":"1h","limits":[{"rate":60}]`, `"ttl":"1h","limits":[{"rate":70,"per":"1s"}]`)
-		s.wantLimits("k", "own 70")
-		s.write(`"network":"10.0.0.0/8","limits":[{"rate":9,"per":"1s"}]`)
-		testutil.Equal(t, "an address", describe.Limits(s.explain("10.0.0.1", true).Terms), "guest: 9 per 1s, burst 9")
-		wantProblem(t, s.try(`"ttl":"1h","limits":[{"name":"guest","rate":5}]`), api.InvalidPolicy, "no effect")
-	})
+	s.write(`"plan":"pro"`, `"ttl":"1h","limits":[{"rate":60}]`, `"ttl":"1h","limits":[{"rate":70,"per":"1s"}]`)
+	s.wantLimits("k", "own 70")
+	s.write(`"network":"10.0.0.0/8","limits":[{"rate":9,"per":"1s"}]`)
+	testutil.Equal(t, "an address", describe.Limits(s.explain("10.0.0.1", true).Terms), "guest: 9 per 1s, burst 9")
+	wantProblem(t, s.try(`"ttl":"1h","limits":[{"name":"guest","rate":5}]`), api.InvalidPolicy, "no effect")
 }
 
 func TestARemovalNamesItsLayer(t *testing.T) {
@@ -244,7 +224,6 @@ func TestOnlyRequestsForKindsGetNewFields(t *testing.T) {
 
 func TestWritingBackAnOverrideChangesNothing(t *testing.T) {
 	expiry := regexp.MustCompile(`"expires_in_ms":\d+,`)
-	revision := regexp.MustCompile(`"revision":\d+`)
 	for _, fields := range []string{
 		`"limits":[{"name":"burst","rate":0}]`,
 		`"limits":[{"name":"month","overage":false}]`,
@@ -255,28 +234,19 @@ func TestWritingBackAnOverrideChangesNothing(t *testing.T) {
 		allLimits, allLimits + `,"until":"renewal"`, raiseBurst + `,"until":"renewal"`,
 		`"plan":"metered","until":"renewal"`, downgrade, `"action":"deny"`,
 	} {
-		inEachFormat(t, func(t *testing.T, node *testNode) {
-			s := openShop(t, node, shopPolicy)
-			s.write(`"plan":"pro","starts_on":17`)
-			if r := s.try(fields); r.StatusCode != 200 {
-				testutil.Equal(t, "the format that refuses "+fields, node.format, unfinalized)
-				return
+		s := openShop(t, newTestNode(t), shopPolicy)
+		s.write(`"plan":"pro","starts_on":17`)
+		s.write(fields)
+		for _, query := range []string{"", "?include=kinds"} {
+			read := func() string {
+				list := decodeInto[struct{ Overrides []json.RawMessage }](t, s.edit("GET /overrides ", query))
+				return expiry.ReplaceAllString(string(list.Overrides[0]), "")
 			}
-			for _, query := range []string{"", "?include=kinds"} {
-				read := func() string {
-					list := decodeInto[struct{ Overrides []json.RawMessage }](t, s.edit("GET /overrides ", query))
-					return expiry.ReplaceAllString(string(list.Overrides[0]), "")
-				}
-				before := read()
-				wantResponse(t, s.edit("PUT /overrides "+before, ""), 200)
-				wantResponse(t, s.edit(`PATCH /overrides {"put":[`+before+`]}`, ""), 200)
-				after := read()
-				if node.format == unfinalized { // it counts each temporary write as a change
-					before, after = revision.ReplaceAllString(before, ""), revision.ReplaceAllString(after, "")
-				}
-				testutil.Equal(t, "the override", after, before)
-			}
-		})
+			before := read()
+			wantResponse(t, s.edit("PUT /overrides "+before, ""), 200)
+			wantResponse(t, s.edit(`PATCH /overrides {"put":[`+before+`]}`, ""), 200)
+			testutil.Equal(t, "the override", read(), before)
+		}
 	}
 }
 

@@ -71,7 +71,7 @@ func TestWritesOfOverridesWarnAlikeAloneAndInABatch(t *testing.T) {
 		return fmt.Sprintf(`"limits":[{"name":"a","rate":%d,"per":"1s"},{"name":"m","algorithm":"fixed_window","rate":9,"per":"month","keep":1}]`, rate)
 	}
 	for _, c := range []struct {
-		want   string // of the last write; with "replaces", only until the cluster is finalized
+		want   string // of the last write
 		writes []string
 	}{
 		{"", []string{free, `"plan":"pro"`}},
@@ -83,28 +83,24 @@ func TestWritesOfOverridesWarnAlikeAloneAndInABatch(t *testing.T) {
 		{"", []string{own(6), own(7)}},
 		{"", []string{free, merge + `"a","rate":7}]`, merge + `"m","rate":70}]`}},
 		{"", []string{`"action":"ban","ttl":"1h"`, `"action":"ban"`}},
-		{"this replaces what k had: plan free", []string{free, `"action":"deny"`}},
+		{"", []string{free, `"action":"deny"`}},
 		{"", []string{free, trial, `"plan":"free"`}},
-		{"this replaces what k had: trial of plan pro", []string{trial, own(6)}},
-		{"this replaces what k had: contract of", []string{own(6), trial}},
+		{"", []string{trial, own(6)}},
+		{"", []string{own(6), trial}},
 		{"", []string{trial, `"plan":"free","ttl":"1h"`}},
 		{"what k had: deny", []string{`"action":"deny"`, free}},
 		{"keeps its longer ban", []string{`"action":"ban"`, `"action":"ban","until":"renewal"`}},
 	} {
 		for method, form := range map[string]string{"PUT": `{"key":"k",%s}`, "PATCH": `{"put":[{"key":"k",%s}]}`} {
-			inEachFormat(t, func(t *testing.T, node *testNode) {
-				want, got := c.want, ""
-				if node.format != unfinalized && strings.Contains(want, "replaces") {
-					want = ""
-				}
-				warningsIn(t, node.put("/v1/policies/p", policy, jsonType))
-				for _, write := range c.writes {
-					got = warningsIn(t, node.edit(method+" /overrides "+fmt.Sprintf(form, write), ""))
-				}
-				if !strings.Contains(got, want) || want == "" && got != "" {
-					t.Errorf("%s of %q: got the warnings %q, want %q", method, c.writes, got, want)
-				}
-			})
+			node := newTestNode(t)
+			want, got := c.want, ""
+			warningsIn(t, node.put("/v1/policies/p", policy, jsonType))
+			for _, write := range c.writes {
+				got = warningsIn(t, node.edit(method+" /overrides "+fmt.Sprintf(form, write), ""))
+			}
+			if !strings.Contains(got, want) || want == "" && got != "" {
+				t.Errorf("%s of %q: got the warnings %q, want %q", method, c.writes, got, want)
+			}
 		}
 	}
 }

@@ -24,9 +24,12 @@ func init() { buildsOlderReleases = true }
 // eachOldFormat has the first version with each format that is no longer served.
 var eachOldFormat = slices.DeleteFunc(slices.Clone(eachFormat), func(v *version) bool { return formats.Served.In(v.format) })
 
+// secondToLast has the newest release whose nodes can't connect to this version.
+var secondToLast = releases[len(releases)-2:][:1]
+
 // The first new node raises the format while the others are serving.
 func TestAClusterThatWasNeverFinalizedUpgradesUnderLoadWithExactCounts(t *testing.T) {
-	forEach(t, releasesFrom("0.15.0")[:1], func(t *testing.T, old *version) {
+	forEach(t, secondToLast, func(t *testing.T, old *version) {
 		last := lastRelease[0]
 		last.extract(t)
 		program := last.program(t)
@@ -65,11 +68,11 @@ func TestRollingStraightFromAnOldFormatLosesNothingAndSaysWhatToDo(t *testing.T)
 			first.Bin = current.binary(t)
 			testutil.Must(t, first.Start())
 			testutil.Eventually(t, "the probe says what to do", func() bool {
-				return strings.Contains(fmt.Sprint(first.Ready(t.Context())), "first upgrade all nodes to 0.16.0")
+				return strings.Contains(fmt.Sprint(first.Ready(t.Context())), "first upgrade all nodes to "+lastRelease[0].name)
 			})
 			err := send.HTTP{Client: process.HTTPClient, Addr: first.HTTP, Timeout: time.Minute}.
 				Call(t.Context(), "GET", "/v1/policies", nil, new(api.PolicyList))
-			testutil.Contains(t, "the error of a request", fmt.Sprint(err), "first upgrade all nodes to 0.16.0")
+			testutil.Contains(t, "the error of a request", fmt.Sprint(err), "first upgrade all nodes to "+lastRelease[0].name)
 			l.await(t)
 		}
 
@@ -87,9 +90,10 @@ func TestRollingStraightFromAnOldFormatLosesNothingAndSaysWhatToDo(t *testing.T)
 
 		restartAs(t, second, current)
 		l.await(t)
+		advice := fmt.Sprintf("for format %d. Upgrade it", formats.Served)
 		testutil.Eventually(t, "the status says what to do about the old node", func() bool {
 			status, _ := run("", second.Bin, "status", "--endpoints="+second.URL()) // it fails, because a node is down
-			return strings.Contains(strings.Join(strings.Fields(status), " "), "for format 10. Upgrade it")
+			return strings.Contains(strings.Join(strings.Fields(status), " "), advice)
 		})
 		testutil.Equal(t, "the old node is running", last.Proc.Running(), true)
 		restartAs(t, last, current)
@@ -107,7 +111,7 @@ func TestRollingStraightFromAnOldFormatLosesNothingAndSaysWhatToDo(t *testing.T)
 
 // The last release connects to both sides, so it could replicate the new format to nodes that would halt at it.
 func TestAMinorityDoesNotRaiseTheFormatThroughALeaderOfTheLastRelease(t *testing.T) {
-	forEach(t, releasesFrom("0.15.0")[:1], func(t *testing.T, old *version) {
+	forEach(t, secondToLast, func(t *testing.T, old *version) {
 		current.binary(t)
 		lastRelease[0].extract(t)
 		lastRelease[0].binary(t)

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -47,25 +45,31 @@ const (
 // customers has what each key must get, as [termsOf] describes it.
 type customers map[string]string
 
-func TestTheOverridesOfARealClusterKeepTheirMeaningThroughAnUpgradeAndARollback(t *testing.T) {
+// withTranslation is the only release that served format 10 and accepted the edits of format 11.
+var withTranslation = releasesFrom("0.17.0")[0]
+
+func TestTheOverridesOfAClusterThatWasNeverFinalizedKeepTheirMeaning(t *testing.T) {
 	forEach(t, lastWithLists, func(t *testing.T, old *version) {
 		current.binary(t)
+		withTranslation.extract(t)
+		withTranslation.binary(t)
 		nodes := startCluster(t, old, 3, "--shards=1")
 		want := fillShop(t, nodes[0])
 		want.check(t, "before the upgrade", nodes)
-		roll := func(v *version, some ...*process.Node) {
-			for _, n := range some {
+		roll := func(v *version) {
+			for _, n := range nodes {
 				restartAs(t, n, v)
 				want.check(t, fmt.Sprintf("after %s has restarted as %s", n.ID, v.name), nodes)
 			}
 		}
 
-		roll(current, nodes[0])
+		roll(withTranslation)
 		want.editUnfinalized(t, nodes[0])
-		want.check(t, "after edits in a mixed cluster", nodes)
-		roll(current, nodes[1:]...)
-		roll(old, nodes...)
-		roll(current, nodes...)
+		applyOlderFiles(t, nodes[0])
+		want.check(t, "after translated edits", nodes)
+		roll(current)
+		wantServedFormat(t, newClient(t, nodes.URLs()))
+		checkOlderFiles(t, nodes[0])
 		finalize(t, newClient(t, nodes.URLs()))
 		want.check(t, "after finalization", nodes)
 
@@ -78,15 +82,12 @@ func TestTheOverridesOfARealClusterKeepTheirMeaningThroughAnUpgradeAndARollback(
 		want.check(t, "after the policy has gained a limit", nodes)
 
 		want.editFinalized(t, nodes[0])
-		want.check(t, "after edits in format 11", nodes)
+		want.check(t, "after edits of layers", nodes)
 	})
 }
 
-// applyShop uses the command of the node's own version.
 func applyShop(t *testing.T, n *process.Node, moreLimits string) {
-	file := filepath.Join(t.TempDir(), "shop.yaml")
-	testutil.Must(t, os.WriteFile(file, fmt.Appendf(nil, shopFile, moreLimits), 0o600))
-	mustRun(t, "", n.Bin, "policy", "apply", "-f", file, "--endpoints="+n.URL(), "--timeout=1m")
+	mustCommand(t, n, "policy", "apply", fileWith(t, fmt.Sprintf(shopFile, moreLimits)))
 }
 
 // fillShop stores each kind of override that 0.16.0 has.
@@ -129,7 +130,7 @@ func fillShop(t *testing.T, n *process.Node) customers {
 	}
 }
 
-// editUnfinalized sends the requests of format 11 to a node that must store them as format 10, or refuse them.
+// editUnfinalized sends the requests of format 11 to a node that stores them as format 10.
 func (want customers) editUnfinalized(t *testing.T, n *process.Node) {
 	mustCall(t, n, "PUT "+shopOverrides, `{"key": "contract", "limits": [{"name": "month", "rate": 2000}]}`)
 	want["contract"] = "second=100 month=2000"
@@ -146,24 +147,15 @@ func (want customers) editUnfinalized(t *testing.T, n *process.Node) {
 	mustCall(t, n, "DELETE "+shopOverrides+"?key=canceled&kind=plan", "")
 	want["canceled"] = "second=100 month=1000"
 	mustCall(t, n, "DELETE "+shopOverrides+"?key=plan&kind=boost", "") // it has none
-
-	for _, body := range []string{boostOfTrial, boostOfDowngrade, contractOnPlan} {
-		status, answer := call(t, n, rootToken, "PUT "+shopOverrides, body)
-		testutil.Equal(t, "the status of "+body, status, http.StatusConflict)
-		testutil.Contains(t, "the refusal of "+body, fmt.Sprint(answer), "finalize-upgrade")
-	}
 }
 
-// Format 10 would lose a layer to each of these writes.
-const (
-	boostOfTrial     = `{"key": "trial", "limits": [{"name": "second", "rate": 600}], "ttl": "1h"}`
-	boostOfDowngrade = `{"key": "downgrade", "limits": [{"name": "second", "rate": 600}], "ttl": "1h"}`
-	contractOnPlan   = `{"key": "plan", "limits": [{"name": "second", "rate": 600}]}`
-)
-
-// editFinalized repeats the refused writes, and uncovers the layers that 0.16.0 has stored beneath others.
+// editFinalized adds layers that format 10 couldn't keep, and uncovers those that 0.16.0 has stored beneath others.
 func (want customers) editFinalized(t *testing.T, n *process.Node) {
-	for _, body := range []string{boostOfTrial, boostOfDowngrade, contractOnPlan} {
+	for _, body := range []string{
+		`{"key": "trial", "limits": [{"name": "second", "rate": 600}], "ttl": "1h"}`,
+		`{"key": "downgrade", "limits": [{"name": "second", "rate": 600}], "ttl": "1h"}`,
+		`{"key": "plan", "limits": [{"name": "second", "rate": 600}]}`,
+	} {
 		mustCall(t, n, "PUT "+shopOverrides, body)
 	}
 	for _, query := range []string{

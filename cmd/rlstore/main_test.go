@@ -17,21 +17,12 @@ import (
 
 	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
-	"github.com/rlstore/rlstore/fsm/header"
 )
 
 func TestMain(m *testing.M) {
 	// Scripts mostly wait for elections and timeouts, so run more of them than a small machine has cores.
 	flag.Set("test.parallel", strconv.Itoa(max(4, runtime.GOMAXPROCS(0))))
-	testscript.Main(leakFree{m}, map[string]func(){
-		"rlstore": main, "rlstore-format10": mainWithFormat10, "await-leaders": awaitLeaders,
-	})
-}
-
-// mainWithFormat10 runs a node whose new cluster has format 10, like one whose upgrade isn't finalized.
-func mainWithFormat10() {
-	header.Newest = 10
-	main()
+	testscript.Main(leakFree{m}, map[string]func(){"rlstore": main, "await-leaders": awaitLeaders})
 }
 
 // leakFree makes the tests fail if they leave a goroutine behind.

@@ -26,7 +26,6 @@ Json = dict[str, Any]
 Phase = list[Json]  # requests that are safe to repeat until the next phase begins
 
 FREEZE = {"key": "*", "action": "ban", "reason": "moving to hashed keys"}
-LAYERS_FORMAT = 11
 BATCH = 1000  # overrides or rows per request
 MAX_ROWS = 100_000  # of a usage listing
 ENDPOINT = os.environ.get("RLSTORE_ENDPOINTS", "").split(",")[0].strip().rstrip("/")
@@ -258,8 +257,6 @@ def freeze(args: argparse.Namespace) -> None:
     policy = Policy(args.policy, args)
     if policy.doc["mode"] != "strict" or policy.explain("0" * 32)["enforcement"] != "enforce":
         sys.exit("the move needs mode: strict and enforcement: enforce, or takes would continue during it")
-    if send("GET", "/v1/cluster")["format"]["active"] < LAYERS_FORMAT:
-        sys.exit("the move needs layered overrides; first run 'rlstore cluster finalize-upgrade'")
     if any(is_ban_of_all(o) and o.get("reason") != FREEZE["reason"] for o in policy.overrides):
         sys.exit("the policy has a ban of *, which the last step would lift; lift it first")
     if policy.doc.get("pool") and not args.ignore_patterns:

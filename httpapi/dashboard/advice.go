@@ -8,7 +8,6 @@ import (
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/wire"
-	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // question is a refusal from [checkIntent]. Confirming it sends force=dashboard, which the API never sees.
@@ -27,8 +26,6 @@ func checkIntent(req *pageRequest, policy string, o *api.Override) error {
 		return checkNoLockout(req, x.Terms)
 	case overrides.IsPermanentPlan(o):
 		return checkNotInherited(&x, o)
-	case o.Action != "" && !o.IsTemporary():
-		return checkTermsStay(req, &x, o.Key)
 	}
 	return nil
 }
@@ -45,19 +42,6 @@ func checkNotInherited(x *api.Explanation, o *api.Override) error {
 	}
 	return fieldError(api.NeedsForce, "plan", "this plan already comes from a prefix or a network, and later "+
 		"changes there would no longer apply here; %s", advice)
-}
-
-// checkTermsStay refuses a permanent allow or deny until the cluster is finalized, because format 10 erases the key's
-// terms for it.
-func checkTermsStay(req *pageRequest, x *api.Explanation, key string) error {
-	if findLayer(x, isTerms).Key != key {
-		return nil
-	}
-	if err := req.loadStatus(); err != nil || formats.Terms.In(req.Status.Format.Active) {
-		return err
-	}
-	return fieldError(api.NeedsForce, "expires", "until the cluster's upgrade is finalized, this replaces the key's "+
-		"plan or limits, and removing it won't bring them back; enter an end date")
 }
 
 // canLockOut reports whether l is a quota that stays used up for days if it drops below the key's usage.

@@ -1,18 +1,10 @@
 package dashboard_test
 
 import (
-	"encoding/json"
-	"fmt"
-	"net/http"
-	"net/http/httptest"
-	"net/url"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/client/rltest"
-	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/server/config"
 )
@@ -148,36 +140,4 @@ func checkASuspensionKeepsAClosedLimit(t *testing.T, f *fixture) {
 	wantInOrder(t, f.follow(page, "action=access&access=deny"), "The deny was saved", "denies every take", "0 per hour")
 	f.follow(page, removalForm(f.page(page), "deny"))
 	testutil.Equal(t, "the layers", f.kinds("closed"), "contract")
-}
-
-func TestFormsExplainThatAClusterIsNotFinalized(t *testing.T) {
-	store := rltest.New(t, saas)
-	(&fixture{t: t, Client: store.Client()}).override("saas", api.Override{Key: "acme", Plan: "pro"})
-	pages := dashboardOver(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch {
-		case r.Method == http.MethodPut, r.Method == http.MethodDelete:
-			w.WriteHeader(http.StatusConflict)
-			json.NewEncoder(w).Encode(overrides.NeedsFinalizing("a layer would be lost"))
-		case r.URL.Path == "/v1/cluster":
-			json.NewEncoder(w).Encode(api.Cluster{Format: api.Format{Active: 10}})
-		case slices.Contains([]string{"/v1/top", "/v1/denials", "/v1/traffic"}, r.URL.Path):
-			fmt.Fprint(w, "{}")
-		default:
-			store.ServeHTTP(w, r)
-		}
-	}))
-	send := func(method, form string) string {
-		r := httptest.NewRequest(method, "http://localhost/ui/key?key=acme&policy=saas", strings.NewReader(form))
-		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-		w := httptest.NewRecorder()
-		pages.ServeHTTP(w, r)
-		return w.Body.String()
-	}
-	for _, form := range []string{"action=limits&rate.burst=9", removalForm(send(http.MethodGet, ""), "plan")} {
-		text := textOf(send(http.MethodPost, form))
-		wantInOrder(t, text, "Nothing was changed: a layer would be lost", "finalize-upgrade", "Plan pro")
-		wantWithout(t, text, "anyway")
-	}
-	deny := url.Values{"action": {"access"}, "access": {"deny"}}
-	wantInOrder(t, textOf(send(http.MethodPost, deny.Encode())), "won't bring them back", "Make the change anyway")
 }

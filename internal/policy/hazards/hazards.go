@@ -14,7 +14,6 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/util/safetext"
-	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // A Hazard is a reason to refuse an edit.
@@ -31,7 +30,6 @@ func hazard(format string, args ...any) Hazard {
 // Stored is a policy before an edit. A policy can have millions of overrides, so the rules read them only if they must.
 type Stored struct {
 	Policy *api.Policy // nil if there is none
-	Format uint8       // of the cluster
 
 	Overrides  iter.Seq[api.Override] // including the bans
 	Exemptions iter.Seq[api.Override] // the overrides that allow all takes
@@ -53,7 +51,7 @@ type Stored struct {
 func Empty() Stored {
 	none := slices.Values([]api.Override(nil))
 	return Stored{
-		Format: uint8(formats.Terms), Overrides: none, Exemptions: none,
+		Overrides: none, Exemptions: none,
 		Covering: func(api.OverrideID) []*api.Override { return nil },
 		IsUsed:   func(string) bool { return false },
 	}

@@ -8,7 +8,6 @@ import (
 	"github.com/rlstore/rlstore/internal/policy/describe"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/policy/policydoc"
-	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // ofChanges returns the hazards of a contract or a boost.
@@ -27,7 +26,6 @@ func ofChanges(stored Stored, o *api.Override) (list []Hazard) {
 		}
 	}
 	before := stored.limitsOf(parts[0], id)
-	isList := !formats.Terms.In(stored.Format) && overrides.IsWholeList(p, o, stacks, before)
 	own := overrides.Of(stored.own(id))
 	list = returningLimits(stored, o, before)
 	isUnchanged := true
@@ -45,12 +43,11 @@ func ofChanges(stored Stored, o *api.Override) (list []Hazard) {
 		}
 		isUnchanged = false
 		switch i := slices.IndexFunc(current, hasName(change.Name)); {
-		case i >= 0 && missesAnonymous(stored, o, change, before):
+		case i >= 0 && missesAnonymous(p, o, change, before):
 			list = append(list, hazard("anonymous takes of %s have no limit %q, so the change wouldn't limit them; "+
 				"they have %s", id, change.Name, describe.Limits(before)))
 		case i >= 0:
-			list = append(list, ofChange(stored, id, current[i], change)...)
-		case isList:
+			list = append(list, ofChange(id, current[i], change)...)
 		case policy.LimitNamed(p, change.Name) != nil:
 			list = append(list, ofReplacedLimit(p, o, change)...)
 		case policy.IsComplete(change) && slices.ContainsFunc(own, hasLimit): // a file has added it before
@@ -66,12 +63,11 @@ func ofChanges(stored Stored, o *api.Override) (list []Hazard) {
 
 // missesAnonymous reports whether o seems to be meant for anonymous callers, whose limits lack the one that a change
 // names. A write that also names a limit which only they have is meant for both parts of the policy.
-func missesAnonymous(stored Stored, o *api.Override, change api.Limit, limits []api.Limit) bool {
-	p := stored.Policy
+func missesAnonymous(p *api.Policy, o *api.Override, change api.Limit, limits []api.Limit) bool {
 	isOnlyAnonymous := func(l api.Limit) bool {
 		return policy.LimitNamed(p, l.Name) != nil && !slices.ContainsFunc(p.Limits, hasName(l.Name))
 	}
-	return formats.Terms.In(stored.Format) && policydoc.PartsFor(p, o.ID())[0] != p &&
+	return policydoc.PartsFor(p, o.ID())[0] != p &&
 		!slices.ContainsFunc(limits, hasName(change.Name)) && !slices.ContainsFunc(o.Limits, isOnlyAnonymous)
 }
 
@@ -79,7 +75,7 @@ func missesAnonymous(stored Stored, o *api.Override, change api.Limit, limits []
 // contract which a file puts in its place. now has the limits of the list's keys.
 func returningLimits(stored Stored, o *api.Override, now []api.Limit) []Hazard {
 	p, id := stored.Policy, o.ID()
-	if !o.FromFile || !formats.Terms.In(stored.Format) || overrides.Find(stored.own(id), api.KindContract) == nil {
+	if !o.FromFile || overrides.Find(stored.own(id), api.KindContract) == nil {
 		return nil
 	}
 	var names []string
@@ -150,11 +146,10 @@ func ofAddition(part *api.Policy, o *api.Override, change api.Limit) []Hazard {
 }
 
 // ofChange returns the hazards of a change to a limit that the keys of an id have.
-func ofChange(stored Stored, id api.OverrideID, old, change api.Limit) []Hazard {
+func ofChange(id api.OverrideID, old, change api.Limit) []Hazard {
 	next, isValid := policy.Changed(old, change)
 	ignores := func(written, result int64) bool { return written != 0 && result == 0 }
 	losesNumber := ignores(change.Rate, next.Rate) || ignores(change.Burst, next.Burst) || ignores(change.Max, next.Max)
-	hasTerms := formats.Terms.In(stored.Format)
 	losesQuota := matters(old, quotaPeriod) && !lasts(next, longPeriod)
 	switch {
 	case !isValid || losesNumber:
@@ -166,7 +161,7 @@ func ofChange(stored Stored, id api.OverrideID, old, change api.Limit) []Hazard 
 	case losesQuota:
 		return []Hazard{hazard("%s would lose its quota (%s), because the change has a short period; "+
 			"omit per, or add a limit with another name", id, describe.Limits([]api.Limit{old}))}
-	case old.Overage && overrides.OmitsOverage(change) && hasTerms:
+	case old.Overage && overrides.OmitsOverage(change):
 		return []Hazard{hazard("limit %q of %s has overage, which it would keep, so the new rate wouldn't stop the "+
 			"key; add overage: true or overage: false", old.Name, id)}
 	}
@@ -181,7 +176,7 @@ func invalid(format string, args ...any) []Hazard {
 
 // hiddenBoost finds the allow or deny under which a boost would have no effect. decider may be nil.
 func hiddenBoost(stored Stored, o, decider *api.Override) []Hazard {
-	if decider == nil || !overrides.IsTemporary(o) || !formats.Terms.In(stored.Format) {
+	if decider == nil || !overrides.IsTemporary(o) {
 		return nil
 	}
 	hides := decider.Action == api.ActionDeny || decider.Action == api.ActionAllow && decider.ID() == o.ID()
@@ -197,9 +192,6 @@ func hiddenBoost(stored Stored, o, decider *api.Override) []Hazard {
 // ofTwins finds the writes that would give both {acme} and {acme}* a plan or a contract. The first would then hide the
 // second, and the customer's billing events would reach only some of its keys.
 func ofTwins(stored Stored, put []api.Override, removed []api.OverrideID) (list []Hazard) {
-	if !formats.Terms.In(stored.Format) {
-		return nil
-	}
 	termsOf := func(stack *api.Override) *api.Override { return overrides.Find(stack, api.KindContract, api.KindPlan) }
 	written := map[api.OverrideID]*api.Override{}
 	for i := range put {
@@ -246,7 +238,7 @@ func ofContracts(stored Stored, next *api.Policy) (list []Hazard) {
 			}
 		}
 	}
-	if altered == nil || !formats.Terms.In(stored.Format) {
+	if altered == nil {
 		return nil
 	}
 	holders := make([]tally, len(altered))

@@ -73,5 +73,4 @@ overrides:
 	older.Name = "default"
 	testutil.Equal(t, "entries that differ", len(d.AsWritten), 1)
 	testutil.Equal(t, "the unnamed limit", d.AsWritten[api.OverrideID{Key: "unnamed"}][0], older)
-	testutil.Equal(t, "merge in a file", d.Overrides[1].Merge, false)
 }

@@ -21,8 +21,8 @@ const (
 	maxOverrideTTL = year
 )
 
-// overrideFields are the fields that a document may have. Those after merge are ignored, because responses have or had
-// them. expires_in_ms is rejected instead: ignoring it would make a temporary override permanent.
+// overrideFields are the fields that a document may have. Those after then are ignored, because responses or older
+// clients have them. expires_in_ms is rejected instead: ignoring it would make a temporary override permanent.
 var overrideFields = []string{
 	"key", "network", "limits", "plan", "starts_on", "from_file", "action", "reason", "ttl", "until", "then", "merge",
 	"expires_in_ms", "author", "at", "revision", "replaced", "dropped", "kind",
@@ -151,12 +151,6 @@ func (c *checker) readOverride(n *yaml.Node) (o api.Override) {
 	} else if isResponse && o.Plan != "" && o.IsTemporary() {
 		o.Then = c.storedSuccessor(&o)
 	}
-	if v := fields["merge"]; v != nil { // it matters only until the cluster is finalized
-		o.Merge = c.readBool(v, "merge")
-		if o.Merge && o.Limits == nil {
-			c.errorf(v, "merge", "merge only changes named limits; remove merge, or list those limits")
-		}
-	}
 	if v := fields["from_file"]; v != nil {
 		o.FromFile = c.readBool(v, "from_file") && (policy.IsPlanOrBan(&o) || !o.IsTemporary())
 	}
@@ -242,7 +236,8 @@ func (c *checker) readOverrideEffect(n *yaml.Node, fields fieldMap, id api.Overr
 	if list == nil || list.Kind != yaml.SequenceNode || len(list.Content) == 0 || len(list.Content) > policy.MaxLimits {
 		return c.readRequiredLimits(n, "", fields), "" // it says what is wrong
 	}
-	merges := fields["merge"] != nil && new(checker).readBool(fields["merge"], "") // and so keeps the limit's credits
+	// With merge, older clients and files close the limit and keep its credits. A deny would lock out a prepaid key.
+	merges := fields["merge"] != nil && c.readBool(fields["merge"], "merge")
 	if !merges && c.standsForDeny(list) {
 		return nil, api.ActionDeny
 	}

@@ -69,7 +69,6 @@ func (c *checker) appendPermanent(d *Doc, n *yaml.Node, offset int, lines map[ap
 				}
 			}
 			o.FromFile = true
-			o.Merge = false
 			id := o.ID()
 			if first, ok := lines[id]; ok {
 				c.errorf(item, "", "duplicate override for %s, also defined on line %d; a file sets one layer of "+

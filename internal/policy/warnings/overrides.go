@@ -48,7 +48,7 @@ func ofWrite(p *api.Policy, c Change) []Warning {
 }
 
 // IsUnexpectedLoss reports whether the author of a write may not expect it to end a layer. That is a file's ban, a
-// deny, or terms of another kind, which only a plan ends once the cluster is finalized.
+// deny, or terms of another kind, unless the write is a plan.
 func IsUnexpectedLoss(lost, write *api.Override) bool {
 	if overrides.IsBan(lost) {
 		return lost.FromFile

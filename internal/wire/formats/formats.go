@@ -12,7 +12,7 @@ const First = 1
 
 // Served is the oldest format in which a node serves requests. A cluster with an older one raises itself to it first, so
 // code above the log needs no checks for the rules up to here. The state machines still apply every format.
-const Served Rule = 10
+const Served Rule = 11
 
 // Format 2, released with 0.2.0.
 const (
@@ -199,7 +199,7 @@ const (
 	LimitsInHistory Rule = 10
 )
 
-// Format 11.
+// Format 11, released with 0.17.0.
 const (
 	// Terms: a plan, a trial, a contract, boosts and actions are separate layers, and a removal can name one of them.
 	Terms Rule = 11

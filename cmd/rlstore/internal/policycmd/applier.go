@@ -95,7 +95,7 @@ func (a *applier) steps(p *plan) (steps []step) {
 			put.change = "change policy " + t.name
 		}
 		steps = append(steps, put)
-		for _, edit := range policydoc.SplitEdit(p.entries(i).split(p.overrides[i])) {
+		for _, edit := range policydoc.SplitEdit(splitChanges(p.overrides[i])) {
 			count := describe.Count(len(edit.Put)+len(edit.Delete), "override", "overrides")
 			steps = append(steps, step{t, fmt.Sprintf("change %s of policy %s", count, t.name),
 				func(ctx context.Context) error { return a.editOverrides(ctx, t, edit) }})

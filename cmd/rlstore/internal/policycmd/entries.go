@@ -10,7 +10,6 @@ import (
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/policy/policydoc"
 	"github.com/rlstore/rlstore/internal/policy/warnings"
-	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // A file has at most one entry for each target, and one for its ban. The entry is one permanent layer of the target's
@@ -62,15 +61,13 @@ func layerOfEntry(stack, entry *api.Override) *api.Override {
 // fileEntries compares the entries of a file with stored layers.
 type fileEntries struct {
 	*policydoc.Doc
-	hasLayers bool // the cluster is finalized; until then, a write replaces a whole stack, and a removal takes its top
-
 	stored   []api.Override                              // see [storedForFile]
 	covering func() func(api.OverrideID) []*api.Override // indexes stored, which few comparisons need
 }
 
-func newFileEntries(d *policydoc.Doc, format uint8, stored []api.Override) fileEntries {
+func newFileEntries(d *policydoc.Doc, stored []api.Override) fileEntries {
 	index := func() func(api.OverrideID) []*api.Override { return overrides.Lookup(stored) }
-	return fileEntries{Doc: d, hasLayers: formats.Terms.In(format), stored: stored, covering: sync.OnceValue(index)}
+	return fileEntries{Doc: d, stored: stored, covering: sync.OnceValue(index)}
 }
 
 // changes returns what makes the entries the only layers from a file. The Old of each has the layers that it ends.
@@ -81,15 +78,15 @@ func (f fileEntries) changes() (changes []warnings.Change) {
 		stack := unlisted[id]
 		delete(unlisted, id)
 		layer := layerOfEntry(stack, entry)
-		isAdopted := layer == stack && hasUnknownOwner(layer) // until finalization, that would end the layers on top
+		isAdopted := layer == stack && hasUnknownOwner(layer)
 		if isAdopted || !f.fulfills(layer, entry) {
-			old := f.replacedBy(entry, stack)
+			old := replacedBy(entry, stack)
 			changes = append(changes, warnings.Change{ID: id, Old: old, New: entry, Day: overrides.BillingDay(old)})
 		}
 	}
 	for i := range f.stored {
 		stack := &f.stored[i]
-		if unlisted[stack.ID()] != nil && (f.hasLayers || isFromFile(stack)) {
+		if unlisted[stack.ID()] != nil {
 			if old := onlyLayers(stack, isFromFile); old != nil {
 				changes = append(changes, warnings.Change{ID: old.ID(), Old: old})
 			}
@@ -99,10 +96,7 @@ func (f fileEntries) changes() (changes []warnings.Change) {
 }
 
 // replacedBy returns the layers of a stack that the write of an entry ends.
-func (f fileEntries) replacedBy(entry, stack *api.Override) *api.Override {
-	if !f.hasLayers && !overrides.IsBan(entry) {
-		return stack
-	}
+func replacedBy(entry, stack *api.Override) *api.Override {
 	return onlyLayers(stack, func(o *api.Override) bool {
 		staysOnTop := o.Action != "" && overrides.IsTemporary(o)
 		return isFromFile(o) || policy.KindOf(o) == policy.KindOf(entry) && !staysOnTop
@@ -118,7 +112,7 @@ func (f fileEntries) endedContracts(changes []warnings.Change) (names []string) 
 		if c.New != nil {
 			changesPlan = c.New.Plan != "" && (plan == nil || c.New.Plan != plan.Plan)
 		}
-		if f.hasLayers && changesPlan && hasUnknownOwner(contract) {
+		if changesPlan && hasUnknownOwner(contract) {
 			names = append(names, c.ID.String())
 		}
 	}
@@ -143,14 +137,14 @@ func (f fileEntries) fulfills(layer, entry *api.Override) bool {
 	return f.isInFormat10(layer, entry) || asWritten.Limits != nil && f.isInFormat10(layer, &asWritten)
 }
 
-// isInFormat10 reports whether a layer is what a cluster with format 10 stores for an entry's limits.
+// isInFormat10 reports whether a layer is what a cluster with format 10 stored for an entry's limits.
 func (f fileEntries) isInFormat10(layer, entry *api.Override) bool {
 	p := &f.Policy
 	if layer.Action == api.ActionDeny {
 		return slices.ContainsFunc(entry.Limits, f.closes)
 	}
 	parts := policydoc.PartsFor(p, entry.ID())
-	if !policy.IsList(layer.Limits) || f.hasLayers && wouldChange(parts, p, layer, entry) {
+	if !policy.IsList(layer.Limits) || wouldChange(parts, p, layer, entry) {
 		return false
 	}
 	// Older nodes store only the limits that the entry names, and fill in nothing but credits.
@@ -158,12 +152,7 @@ func (f fileEntries) isInFormat10(layer, entry *api.Override) bool {
 		alone, _ := policy.Changed(api.Limit{Credits: l.Credits}, change)
 		return alone == l
 	}
-	if slices.EqualFunc(layer.Limits, entry.Limits, isAlone) {
-		return true
-	}
-	current := parts[0].Limits
-	isWhole := overrides.IsWholeList(p, entry, nil, current)
-	if isWhole && slices.Equal(layer.Limits, overrides.WholeList(p, entry, current)) {
+	if slices.EqualFunc(layer.Limits, entry.Limits, isAlone) || slices.Equal(layer.Limits, overrides.WholeList(p, entry)) {
 		return true
 	}
 	// A merge starts from the wider targets as they were before the same apply, so they may be missing from it.
@@ -195,14 +184,14 @@ func wouldChange(parts []*api.Policy, p *api.Policy, layer, entry *api.Override)
 	})
 }
 
-// split returns the writes and the removals of some changes.
-func (f fileEntries) split(changes []warnings.Change) (put []api.Override, remove []api.OverrideID) {
+// splitChanges returns the writes and the removals of some changes.
+func splitChanges(changes []warnings.Change) (put []api.Override, remove []api.OverrideID) {
 	for _, c := range changes {
 		if c.New != nil {
 			put = append(put, *c.New)
 			continue
 		}
-		if f.hasLayers && c.ID.Action != api.ActionBan {
+		if c.ID.Action != api.ActionBan {
 			c.ID.Kind = api.KindFile
 		}
 		remove = append(remove, c.ID)

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/policy/policydoc"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
@@ -46,7 +45,7 @@ func TestAnEntryMatchesWhatOlderNodesStoredForIt(t *testing.T) {
 		}
 		var stored api.Override
 		testutil.Must(t, json.Unmarshal([]byte(`{"key":"k","from_file":true,`+tt.stored+"}"), &stored))
-		changes := newFileEntries(&docs[0], header.Newest, []api.Override{stored}).changes()
+		changes := newFileEntries(&docs[0], []api.Override{stored}).changes()
 		testutil.Equal(t, tt.name+" differs", changes != nil, tt.differs)
 	}
 }

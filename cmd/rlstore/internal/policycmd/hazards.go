@@ -23,13 +23,11 @@ import (
 // remotePolicy shows a policy in the cluster to package hazards. It reads the overrides only if a rule needs them.
 type remotePolicy struct {
 	hazards.Stored
-	err      error // of reading them
-	hasSpent func(part *api.Policy, key string) bool
+	err error // of reading them
 }
 
 // newRemotePolicy returns a view of doc. stored has the overrides and bans that may apply to the keys of an edit.
-func newRemotePolicy(ctx context.Context, c *client.Client, doc *api.Policy, format uint8,
-	stored []api.Override) *remotePolicy {
+func newRemotePolicy(ctx context.Context, c *client.Client, doc *api.Policy, stored []api.Override) *remotePolicy {
 	p := new(remotePolicy)
 	withAction := func(action string) iter.Seq[api.Override] {
 		return func(yield func(api.Override) bool) {
@@ -44,7 +42,7 @@ func newRemotePolicy(ctx context.Context, c *client.Client, doc *api.Policy, for
 			}
 		}
 	}
-	p.hasSpent = func(part *api.Policy, key string) bool {
+	hasSpent := func(part *api.Policy, key string) bool {
 		x, err := c.Explain(ctx, part.Name, key, 1)
 		return err == nil && cli.HasSpent(&x)
 	}
@@ -52,10 +50,9 @@ func newRemotePolicy(ctx context.Context, c *client.Client, doc *api.Policy, for
 		Policy:     doc,
 		Overrides:  withAction(""),
 		Exemptions: withAction(api.ActionAllow),
-		Format:     format,
 		Covering:   overrides.Lookup(stored),
 		IsUsed: func(key string) bool {
-			return p.hasSpent(doc, key) || p.hasSpent(cmp.Or(policy.AnonymousPart(doc), doc), key)
+			return hasSpent(doc, key) || hasSpent(cmp.Or(policy.AnonymousPart(doc), doc), key)
 		},
 	}
 	p.Grants = func(visit func(*api.Grant) error) error {
@@ -81,21 +78,21 @@ func visitListed[T any](list []T, visit func(*T) error, err error) error {
 func (p *plan) findRefusals(ctx context.Context, c *client.Client) error {
 	for i := range p.docs {
 		d, old := &p.docs[i], &p.before[i]
-		remote := newRemotePolicy(ctx, c, old, p.format, p.stored[i])
+		remote := newRemotePolicy(ctx, c, old, p.stored[i])
 		if old.Revision == 0 {
 			remote.Policy = nil
 		}
 		remote.Limits = p.limitsAfterEdit(ctx, c, i, remote)
 		p.rejection = cmp.Or(p.rejection, p.findRejection(ctx, c, i, remote))
 		remote.Overrides = p.withoutReplacedLimits(i, remote.Overrides)
-		put, removed := p.entries(i).split(p.overrides[i])
+		put, removed := splitChanges(p.overrides[i])
 		p.hazards = append(p.hazards, hazardsOfFile(remote.Stored, d, put, removed)...)
 		if remote.err != nil {
 			return cli.WithSubject("policy "+old.Name, remote.err)
 		}
 	}
 	for i, old := range p.doomed {
-		remote := newRemotePolicy(ctx, c, &p.doomed[i], p.format, nil)
+		remote := newRemotePolicy(ctx, c, &p.doomed[i], nil)
 		p.hazards = append(p.hazards, hazards.OfDeletion(remote.Stored)...)
 		if remote.err != nil {
 			return cli.WithSubject("policy "+old.Name, remote.err)
@@ -148,9 +145,9 @@ func hasSecret(list []hazards.Hazard) bool {
 }
 
 // checkOverrides returns the node's refusal of a list of writes, or nil. stored is from [lookUpNeighbors].
-func checkOverrides(ctx context.Context, c *client.Client, doc *api.Policy, format uint8, list, stored []api.Override,
+func checkOverrides(ctx context.Context, c *client.Client, doc *api.Policy, list, stored []api.Override,
 	force bool) error {
-	remote := newRemotePolicy(ctx, c, doc, format, stored)
+	remote := newRemotePolicy(ctx, c, doc, stored)
 	if len(list) <= maxSinglePuts { // stored may be incomplete
 		explained := map[api.OverrideID]*api.Explanation{}
 		remote.Covering = func(id api.OverrideID) []*api.Override {

@@ -22,7 +22,7 @@ func isNeighbor(o *api.Override, list rowIndex, denies overrides.Index) bool {
 
 // lookUpNeighbors returns the overrides of a list that may deserve a refusal or a warning, their positions in it, and
 // the stored overrides and bans that those depend on. The rest is routine, and stays packed.
-func lookUpNeighbors(ctx context.Context, c *client.Client, p *api.Policy, format uint8,
+func lookUpNeighbors(ctx context.Context, c *client.Client, p *api.Policy,
 	all *packedList) (list []api.Override, positions []int, stored []api.Override, err error) {
 	var actions []api.Override
 	for o := range unpacked(all.rows) {
@@ -55,7 +55,7 @@ func lookUpNeighbors(ctx context.Context, c *client.Client, p *api.Policy, forma
 	covering, banned := overrides.Lookup(stored), overrides.NewIndex(slices.Concat(stored, bans), api.ActionBan)
 	var own *api.Override // the stack that is packed in the current row, if any
 	known := hazards.Empty()
-	known.Policy, known.Format = p, format
+	known.Policy = p
 	known.Covering = func(id api.OverrideID) []*api.Override {
 		if own != nil && own.ID() == id {
 			return slices.Insert(covering(id), 0, own)

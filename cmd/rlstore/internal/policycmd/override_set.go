@@ -37,7 +37,6 @@ type overrideSetOptions struct {
 	action  string
 	ttl     string
 	until   string
-	merge   bool // only a cluster that isn't finalized looks at it, to refuse what would erase a plan
 
 	plan, startsOn, then string
 }
@@ -92,8 +91,6 @@ no caller would match the key, a deny would hide the boost, or a ban covers an e
 	o.Register(cmd)
 	cli.RegisterForce(cmd, &o.Force)
 	o.confirmation.Register(cmd)
-	cmd.Flags().BoolVar(&o.merge, "merge", false, "keep the key's other terms, also before the upgrade is finalized")
-	cmd.Flags().Lookup("merge").Hidden = true
 	cmd.Flags().StringArrayVar(&o.limits, "limit", nil,
 		"a changed `limit`, such as name=burst,rate=500; can be repeated")
 	cmd.Flags().StringVar(&o.action, "action", "", "`action` for every take, instead of --limit: allow, deny or ban")
@@ -219,9 +216,6 @@ func (o *overrideSetOptions) fromFlags(args []string, parser policydoc.WritePars
 	if len(limits) > 0 {
 		doc["limits"] = limits
 	}
-	if o.merge {
-		doc["merge"] = true
-	}
 	if o.then != "" {
 		doc["then"] = map[string]string{"plan": o.then}
 	}
@@ -320,13 +314,11 @@ func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args 
 	load := overrideLoad{app: a, client: c, policy: args[0], options: o.EditOptions, list: all}
 	current, _ := c.Policy(cmd.Context(), args[0]) // the warnings that need its limits can be left out
 	current.Name = args[0]
-	cluster, _ := c.Cluster(cmd.Context()) // without its format, only the node applies the newest rules
-	format := cluster.Format.Active
-	list, positions, neighbors, readErr := lookUpNeighbors(cmd.Context(), c, &current, format, all)
+	list, positions, neighbors, readErr := lookUpNeighbors(cmd.Context(), c, &current, all)
 	changes := lookUpChanges(cmd.Context(), c, args[0], list, neighbors)
 	if current.Limits != nil { // otherwise, the write itself says what is wrong
 		if readErr == nil {
-			err = checkOverrides(cmd.Context(), c, &current, format, list, neighbors, o.Force)
+			err = checkOverrides(cmd.Context(), c, &current, list, neighbors, o.Force)
 		} else if !o.Force {
 			err = readErr
 		}

@@ -17,7 +17,6 @@ import (
 	"github.com/rlstore/rlstore/internal/policy/policydoc"
 	"github.com/rlstore/rlstore/internal/policy/warnings"
 	"github.com/rlstore/rlstore/internal/util/safetext"
-	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // plan is what it takes to make the cluster match the files. diff prints it, and apply carries it out.
@@ -28,7 +27,6 @@ type plan struct {
 	overrides [][]warnings.Change
 	stored    [][]api.Override // see [storedForFile]; nil if the file has no list of overrides
 
-	format    uint8 // of the cluster
 	hazards   []hazards.Hazard
 	rejection error // the first of [plan.findRejection]
 	// The policies whose edit a node would refuse only because of contracts that the same file replaces.
@@ -44,13 +42,10 @@ const maxSingleReads = 20
 // newPlan compares docs with the cluster. It reads a policy before its overrides, so if they change in between, the
 // policy's revision is out of date and apply notices.
 func newPlan(ctx context.Context, c *client.Client, docs []policydoc.Doc, prune *pruneOptions) (*plan, error) {
-	cluster, err := c.Cluster(ctx)
-	if err != nil {
-		return nil, err
-	}
-	p := &plan{docs: docs, format: cluster.Format.Active, isForced: map[string]bool{}}
+	p := &plan{docs: docs, isForced: map[string]bool{}}
 	var list api.PolicyList
 	if prune.enabled || len(docs) > maxSingleReads {
+		var err error
 		if list, err = c.Policies(ctx); err != nil {
 			return nil, err
 		}
@@ -67,7 +62,7 @@ func newPlan(ctx context.Context, c *client.Client, docs []policydoc.Doc, prune 
 			old, err = c.Policy(ctx, d.Policy.Name)
 		}
 		if err == nil && d.HasOverrides {
-			stored, err = storedForFile(ctx, c, &d, p.format)
+			stored, err = storedForFile(ctx, c, &d)
 		}
 		if err != nil && !errors.Is(err, client.ErrUnknownPolicy) {
 			return nil, cli.WithSubject("policy "+d.Policy.Name, err)
@@ -93,7 +88,7 @@ func (p *plan) refusal(force bool) error {
 	return cmp.Or(p.rejection, hazards.Refusal(p.hazards, force))
 }
 
-func (p *plan) entries(i int) fileEntries { return newFileEntries(&p.docs[i], p.format, p.stored[i]) }
+func (p *plan) entries(i int) fileEntries { return newFileEntries(&p.docs[i], p.stored[i]) }
 
 func byID(list []api.Override) map[api.OverrideID]*api.Override {
 	index := make(map[api.OverrideID]*api.Override, len(list))
@@ -113,7 +108,7 @@ func (p *plan) drift(i int) (ids []api.OverrideID) {
 	for j := range p.stored[i] {
 		o := overrides.Permanent(&p.stored[i][j])
 		entry := listed[p.stored[i][j].ID()]
-		if isDrift(o) && (entry == nil || entry.Action == "" && formats.Terms.In(p.format)) {
+		if isDrift(o) && (entry == nil || entry.Action == "") {
 			ids = append(ids, o.ID())
 		}
 	}
@@ -172,7 +167,7 @@ func (p *plan) losses() (texts []string) {
 		if p.before[i].Revision != 0 {
 			texts = append(texts, textsOf(warnings.DroppedByEdit(&p.before[i], &d.Policy))...)
 		}
-		written, _ := p.entries(i).split(p.overrides[i])
+		written, _ := splitChanges(p.overrides[i])
 		remaining := slices.Concat(d.Overrides, leftAlone(p.stored[i], d.Overrides))
 		texts = append(texts, exemptionWarning(d.Policy.Name, written, remaining))
 	}
@@ -195,14 +190,11 @@ func noteRemovals(w io.Writer, policy string, changes []warnings.Change) {
 // noteWhatStays names the keys for which the cluster will differ from the file, although the plan doesn't change them.
 func noteWhatStays(w io.Writer, d fileEntries) {
 	listed := byID(d.Overrides)
-	var covered, unlisted, denied, bans []string
+	var covered, denied, bans []string
 	for i := range d.stored {
 		stack := &d.stored[i]
 		entry, name := listed[stack.ID()], stack.ID().String()
 		if entry == nil {
-			if !d.hasLayers && firstLayer(stack.Then, isFromFile) != nil {
-				unlisted = append(unlisted, name)
-			}
 			continue
 		}
 		switch layer := layerOfEntry(stack, entry); {
@@ -222,8 +214,6 @@ func noteWhatStays(w io.Writer, d fileEntries) {
 	}
 	note("another override takes precedence over the one in the file", covered)
 	note("the file's rate 0 is stored as a deny; to close only that limit, remove the deny and apply again", denied)
-	note("an unlisted override lies beneath a temporary one, and stays until that expires or the upgrade is "+
-		"finalized", unlisted)
 	note("someone else has already set a ban that the file lists, so removing it from the file won't lift it", bans)
 }
 

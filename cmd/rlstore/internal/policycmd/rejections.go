@@ -10,11 +10,9 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/policy/policydoc"
-	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // findRejection returns what the node would reject in the steps for docs[i] even with force, or nil. If the cluster
@@ -28,8 +26,7 @@ func (p *plan) findRejection(ctx context.Context, c *client.Client, i int, remot
 			return problem
 		}
 	}
-	return cmp.Or(p.checkRemovedPlans(i, remote.Overrides), p.checkVacatedPlans(i),
-		p.checkPrefixes(i), p.checkUnfinalized(i, remote))
+	return cmp.Or(p.checkRemovedPlans(i, remote.Overrides), p.checkVacatedPlans(i), p.checkPrefixes(i))
 }
 
 // checkRemovedPlans finds a plan that docs[i] removes, although keys would still have it after the changes.
@@ -93,21 +90,6 @@ func (p *plan) checkPrefixes(i int) error {
 		limit := max(catalogfsm.MaxPrefixes, countLengths(p.stored[i], areBans))
 		if countLengths(p.docs[i].Overrides, areBans) > limit {
 			return catalogfsm.TooManyPrefixes(p.docs[i].Policy.Name)
-		}
-	}
-	return nil
-}
-
-// checkUnfinalized finds an entry that format 10 can't store.
-func (p *plan) checkUnfinalized(i int, remote *remotePolicy) error {
-	for _, c := range p.overrides[i] {
-		if formats.Terms.In(p.format) || c.New == nil {
-			continue
-		}
-		write := *c.New
-		err := overrides.MakeList(&p.docs[i].Policy, &write, remote.Covering(c.ID), remote.Limits, remote.hasSpent)
-		if err != nil {
-			return cli.WithSubject("policy "+p.docs[i].Policy.Name, err)
 		}
 	}
 	return nil

@@ -17,9 +17,9 @@ const maxExplained = 200
 
 // storedForFile returns the stored overrides and bans, except for those that have no bearing on d's list. Only a list
 // that changes something depends on other targets, so only then does it read all of them.
-func storedForFile(ctx context.Context, c *client.Client, d *policydoc.Doc, format uint8) ([]api.Override, error) {
+func storedForFile(ctx context.Context, c *client.Client, d *policydoc.Doc) ([]api.Override, error) {
 	own, err := storedEntries(ctx, c, d)
-	if err != nil || newFileEntries(d, format, own).changes() == nil {
+	if err != nil || newFileEntries(d, own).changes() == nil {
 		return own, err
 	}
 	var listed packedList
