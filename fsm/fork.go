@@ -72,37 +72,32 @@ func (m *Machine) applyFork(body []byte) (*Forked, error) {
 	return &Forked{f, m.fork(&f)}, nil
 }
 
-// The sides of a fork, as shards for [state.divide].
-const (
-	neitherSide = iota // the shard doesn't own the slot
-	parentSide
-	childSide
-)
-
 // fork divides m, and returns its child.
 func (m *Machine) fork(f *Fork) *Machine {
+	sides := m.plan(f)
+	m.preparation = forkPreparation{}
 	child := m.newChild(f)
-	before := m.store.Owned
-	m.store.Owned, child.store.Owned = store.Slots{Version: f.Version}, store.Slots{Version: f.Version}
-	var sides [api.Slots]uint32
-	for slot := range uint16(api.Slots) {
-		switch {
-		case !before.Has(slot):
-		case f.From <= slot && slot <= f.To:
-			sides[slot] = childSide
-			child.store.Owned.Add(slot)
-		default:
-			sides[slot] = parentSide
-			m.store.Owned.Add(slot)
-		}
-	}
+	m.store.Owned = slotsOfSide(sides, parentSide, f.Version)
+	child.store.Owned = slotsOfSide(sides, childSide, f.Version)
+	done := child.store.Sets.KeepIDs(&m.store.Sets)
 	to := forkHeirs{parent: &m.state, child: &child.state}
-	_ = m.divide(&sides, to) // moving can't fail
+	_ = m.divide(sides, to) // moving can't fail
 	to.divideAnswers()
+	done()
 	child.store.Sets.Upgrade(child.store.Format)
 	child.store.Sets.RemoveUnused()
 	child.publishStats()
 	return child
+}
+
+func slotsOfSide(sides *[api.Slots]uint32, side uint32, version uint64) store.Slots {
+	slots := store.Slots{Version: version}
+	for slot := range uint16(api.Slots) {
+		if sides[slot] == side {
+			slots.Add(slot)
+		}
+	}
+	return slots
 }
 
 // newChild returns a machine that has no records yet, but knows all that m knows about the shard as a whole.
@@ -186,14 +181,10 @@ func (f forkHeirs) divideAnswers() {
 	parent, child := retries.NewSide(from.Owned.Has), retries.NewSide(to.Owned.Has)
 	f.parent.decider.Sessions.Divide(f.child.decider.Sessions, parent, child, from.Format)
 
-	adopted := make([]*bucket.Set, len(from.Sets.ByID())) // by the parent's ids
-	adopt := func(setID uint32) uint32 {
-		if adopted[setID] == nil {
-			adopted[setID], _ = to.Sets.Adopt(from.Sets.Get(setID))
-		}
-		to.Sets.Ref(adopted[setID])
-		return adopted[setID].ID
+	adopt := func(setID uint32, results int) {
+		s, _ := to.Sets.Adopt(from.Sets.Get(setID))
+		to.Sets.AddRefs(s, results)
 	}
-	release := func(l retries.Limits) { from.Sets.Unref(from.Sets.Get(l.SetID)) }
-	f.parent.decider.RequestIDs.Divide(f.child.decider.RequestIDs, parent, child, adopt, release)
+	release := func(setID uint32, results int) { from.Sets.AddRefs(from.Sets.Get(setID), -results) }
+	f.parent.decider.RequestIDs.Divide(f.child.decider.RequestIDs, adopt, release)
 }

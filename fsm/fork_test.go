@@ -93,9 +93,15 @@ func TestReplicasAndTheOracleAgreeAcrossForks(t *testing.T) {
 			}
 		}
 		askOracle(0, ownAllSlots(format))
+		var from, to uint16
 		for n := 1; n < 600; n++ {
+			if n%100 == 50 {
+				from, to = log.slotsToFork()
+			}
+			if n > 200 && log.IntN(4) == 0 {
+				steady[steady.owner(from)].m.PrepareFork(Fork{Version: uint64(len(steady) + 1), From: from, To: to})
+			}
 			if n >= 300 && n%100 == 0 {
-				from, to := log.slotsToFork()
 				restarting.fork(log.now, from, to)
 				parent, entry := steady.fork(log.now, from, to)
 				askOracle(parent, entry)

@@ -6,11 +6,9 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/internal/hashindex"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/fsm/ledger"
-	"github.com/rlstore/rlstore/fsm/store"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -44,10 +42,7 @@ func TestLoadingIsLinear(t *testing.T) {
 			testutil.Must(t, m.divide(routes, heirs))
 			testutil.Between(t, "probes for a chunk", probesOf(first.Machine), 0, 0)
 
-			child := newRig(t).m
-			moves := func(*bucket.Set, table.Record) table.Fate { return table.Moves }
-			m.store.Divide(store.Buckets, child.store, moves)
-			m.ledger.Divide(child.ledger, func(ledger.Account, string) bool { return true })
+			child := m.fork(&Fork{Version: 2, Child: 9, To: api.Slots - 1})
 			wantLinear("a split", child)
 		})
 	}

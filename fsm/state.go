@@ -27,6 +27,7 @@ type state struct {
 	outbox       *outbox.Queue
 	webhook      WebhookState
 	restore      pendingRestore
+	preparation  forkPreparation // part of that layout
 }
 
 // newState returns an empty state whose parts are connected, and report to m.

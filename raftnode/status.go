@@ -29,7 +29,7 @@ func (n *Node) ownStatus() peers.Status {
 	if n.Archive != nil {
 		backups = n.Archive.Status()
 	}
-	warnings, report := slices.Concat(process.Warnings, n.groups.Warnings(), n.ownWarnings()), n.lastCapacity()
+	warnings, report := slices.Concat(process.Warnings, n.ownWarnings()), n.lastCapacity()
 	for _, w := range report.Warnings {
 		warnings = append(warnings, w.String())
 	}

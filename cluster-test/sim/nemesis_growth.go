@@ -11,12 +11,14 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/util/poll"
+	"github.com/rlstore/rlstore/raftnode/group"
 )
 
 // growth is what the operator of a growing cluster does between the faults.
 var growth = []fault{
 	{"split-to", (*nemesis).splitTo},
 	{"split-key", (*nemesis).splitKey},
+	{"split-disturbed", (*nemesis).disturbPreparation},
 	{"set-factor", (*nemesis).changeFactor},
 	{"new-node", (*nemesis).newNode},
 	{"remove-node", (*nemesis).removeNode},
@@ -78,6 +80,44 @@ func (n *nemesis) splitShards(request api.SplitRequest) (mend func()) {
 	})
 	_ = n.request("POST", "/v1/cluster/split?force=true", request)
 	return nil
+}
+
+// disturbPreparation requests a split, and causes a fault while a replica has divided only some of its tables.
+func (n *nemesis) disturbPreparation() (mend func()) {
+	if n.shardCount() >= maxShards || len(n.mend) >= n.w.maxFaults {
+		return nil
+	}
+	through, request := n.op.node(n.anyNode().http(), 200*time.Millisecond), api.SplitRequest{To: n.shardCount() + 1}
+	n.w.retrying.Go(func() { _ = through.Call(context.Background(), "POST", "/v1/cluster/split?force=true", request, nil) })
+	node := n.awaitPreparation(n.w.members())
+	if node == nil {
+		return nil
+	}
+	time.Sleep(upTo(n.rng, 15*time.Millisecond))
+	switch n.rng.IntN(4) {
+	case 0:
+		return n.down(node, n.rng.IntN(2) == 0)
+	case 1:
+		return n.pause(node)
+	case 2:
+		return n.transfers()
+	}
+	n.w.elector.burst()
+	return nil
+}
+
+// awaitPreparation returns the first of some nodes to prepare for a fork, or nil if none does within a second.
+func (n *nemesis) awaitPreparation(nodes []*node) (found *node) {
+	isPreparing := func(s *group.Shard) bool { return s.ReplicaStatus().PreparesFork }
+	poll.Within(context.Background(), time.Second, 2*time.Millisecond, func() bool {
+		for _, node := range nodes {
+			if node.running() && slices.ContainsFunc(node.proc.srv.Node().Groups().Shards(), isPreparing) {
+				found = node
+			}
+		}
+		return found != nil
+	})
+	return found
 }
 
 // missedGrowth keeps a node down while shards split and move. It comes back just as another one goes down.

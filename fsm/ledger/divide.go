@@ -2,7 +2,28 @@ package ledger
 
 import "github.com/rlstore/rlstore/fsm/internal/table"
 
-// Divide moves the records of some keys to an empty ledger.
+// Plan says which keys the next [Ledger.Divide] will move. Rows that many keys share stay undecided.
+func (l *Ledger) Plan(moves func(a Account, key string) bool) {
+	fateOf := func(r table.Record) table.Fate {
+		switch lab := l.labels.get(r.SetID()); {
+		case lab == nil || isSharedName(r.Key()):
+			return table.Undecided
+		case moves(lab.Account, r.Key()):
+			return table.Moves
+		}
+		return table.Stays
+	}
+	l.latest.SetPlan(table.Plan{FateOf: fateOf, SizeOf: bytesOf})
+	l.archive.SetPlan(table.Plan{FateOf: fateOf, SizeOf: bytesOf})
+}
+
+// Prepare is [table.Table.Prepare] for both tables.
+func (l *Ledger) Prepare(stripe int) {
+	l.latest.Prepare(stripe)
+	l.archive.Prepare(stripe)
+}
+
+// Divide moves the records of some keys to an empty ledger. moves must agree with the plan.
 //
 // A row that many keys share stays, unless its pool moves. But those keys may still get refunds or settle reservations,
 // so the other ledger gets an empty row that can become negative. A listing adds them up.
@@ -11,20 +32,17 @@ func (l *Ledger) Divide(to *Ledger, moves func(a Account, key string) bool) {
 	l.refunds.divide(l, to, &to.refunds, moves)
 	l.queues.divide(l, to, &to.queues, moves)
 
-	type tally struct {
-		id             uint32 // in the other ledger
-		records, bytes int
-	}
-	moved := make([]tally, len(l.labels.byID)) // by label
+	count := len(l.labels.byID)
+	to.labels = labels{byID: make([]*label, count), refs: make([]int, count), ids: map[label]uint32{}}
+	var addEmptyRows []func()
 	for _, s := range [...]struct{ from, to *shelf }{{&l.latest, &to.latest}, {&l.archive, &to.archive}} {
-		var addEmptyRows []func()
 		s.to.cursor = s.from.cursor
-		s.from.Divide(&s.to.Table, func(r table.Record) (uint32, table.Fate) {
+		planned := s.from.Divide(&s.to.Table, func(r table.Record) table.Fate {
 			lab, key := l.labels.get(r.SetID()), r.Key()
 			if lab == nil {
-				return 0, table.Stays // it is corrupt
+				return table.Stays // it is corrupt
 			}
-			if isSharedName(key) && !lab.Pooled {
+			if !lab.Pooled { // the plan has decided all rows but the shared ones
 				if k, v := lab.Key(key), valuesOf(r); lab.kind == kindRow {
 					v[rowUsed], v[rowUnconfirmed], v[rowOrigin] = 0, 0, v[rowOrigin]|int64(offsets)
 					if lab.hasParts {
@@ -32,34 +50,44 @@ func (l *Ledger) Divide(to *Ledger, moves func(a Account, key string) bool) {
 					}
 					addEmptyRows = append(addEmptyRows, func() { to.insert(s.to, &k, *lab, v) })
 				}
-				return 0, table.Stays
+				return table.Stays
 			}
 			if !moves(lab.Account, key) {
-				return 0, table.Stays
+				return table.Stays
 			}
-			t := &moved[r.SetID()]
-			if t.records == 0 {
-				t.id = to.ref(*lab)
-			}
-			t.records, t.bytes = t.records+1, t.bytes+bytesOf(r)
-			if isSharedName(key) {
-				l.shared.Add(lab.owner(), key, -1)
-				to.shared.Add(lab.owner(), key, 1)
-			}
-			return t.id, table.Moves
+			l.shared.Add(lab.owner(), key, -1)
+			to.shared.Add(lab.owner(), key, 1)
+			l.handOver(to, r.SetID(), table.Tally{Records: 1, Bytes: bytesOf(r)})
+			return table.Moves
 		})
-		for _, add := range addEmptyRows {
-			add()
+		for id, t := range planned { // order-free: sums
+			l.handOver(to, id, t)
 		}
 	}
-	for id, t := range moved {
-		if lab := l.labels.byID[id]; t.records > 0 {
-			to.labels.refs[t.id] += t.records - 1
-			to.count(lab.Account, lab.purpose(), t.bytes)
-			l.count(lab.Account, lab.purpose(), -t.bytes)
-			l.unref(uint32(id), t.records)
+	for id, lab := range to.labels.byID {
+		if lab == nil {
+			to.labels.free = append(to.labels.free, uint32(id))
 		}
 	}
+	for _, add := range addEmptyRows { // last, because a new label must not take the id of one that moves
+		add()
+	}
+}
+
+// handOver updates the counters of both ledgers for records that move. Their label keeps its id.
+func (l *Ledger) handOver(to *Ledger, labelID uint32, t table.Tally) {
+	lab := l.labels.get(labelID)
+	if lab == nil {
+		return // they are corrupt
+	}
+	if to.labels.byID[labelID] == nil {
+		to.labels.byID[labelID], to.labels.ids[*lab] = lab, labelID
+		to.countLabel(lab, 1)
+	}
+	to.labels.refs[labelID] += t.Records
+	to.count(lab.Account, lab.purpose(), t.Bytes)
+	l.count(lab.Account, lab.purpose(), -t.Bytes)
+	l.unref(labelID, t.Records)
 }
 
 // Sizes passes the memory of each record in one of the [table.Stripes] to visit. The key of shared rows is "".

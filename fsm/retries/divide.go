@@ -60,33 +60,6 @@ func (k *Keys) Add(slot uint16) {
 	k.regions |= regionOf(slot)
 }
 
-// Divide moves or copies results to the empty store of a child. It calls adopt for each result that the child gets, to
-// learn the id of its set there, and release for each that leaves ids.
-func (ids *IDs) Divide(to *IDs, parent, child Side, adopt func(setID uint32) uint32, release func(Limits)) {
-	all := ids.Capture()
-	ids.lasting, ids.disposable = savedResults{}, savedResults{} // a queue can't have gaps
-	for _, q := range all {
-		for saved := range q.All {
-			if saved.belongsTo(child) {
-				clone := *saved
-				clone.SetID = adopt(saved.SetID)
-				to.insert(clone)
-			}
-			ids.memory.Add(saved.caller, -saved.bytes())
-			if saved.belongsTo(parent) {
-				ids.insert(*saved)
-			} else {
-				release(saved.Limits)
-			}
-		}
-	}
-}
-
-func (saved *Saved) belongsTo(side Side) bool {
-	own, first := saved.slots()
-	return own == anySlot || side.owns(own) || side.owns(first)
-}
-
 // Divide moves or copies sessions and their replies to the empty store of a child.
 func (ss *Sessions) Divide(to *Sessions, parent, child Side, format uint8) {
 	all := ss.Capture()

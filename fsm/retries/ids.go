@@ -54,7 +54,8 @@ func NewIDs(memory *fair.Share) *IDs { return &IDs{memory: memory} }
 // savedResults holds results in the order in which they were applied.
 type savedResults struct {
 	queue.Queue[Saved]
-	index hashindex.Index // see indexTag and low31
+	index    hashindex.Index // see indexTag and low31
+	division *division       // nil unless a fork is planned
 }
 
 // Saved is an encoded result, plus the fields needed to look it up and expire it.
@@ -249,7 +250,18 @@ func (ids *IDs) insert(saved Saved) {
 	if saved.isDisposable() {
 		q = &ids.disposable
 	}
-	q.index.Add(indexTag(saved.caller, saved.requestID()), low31(q.Push(saved)))
+	q.push(&saved)
+}
+
+func (q *savedResults) push(saved *Saved) {
+	q.index.Add(indexTag(saved.caller, saved.requestID()), low31(q.Push(*saved)))
+}
+
+// pop removes the oldest result, which must equal saved.
+func (q *savedResults) pop(saved *Saved) {
+	q.index.Remove(indexTag(saved.caller, saved.requestID()), low31(q.Head()))
+	q.index.Shrink()
+	q.Pop()
 }
 
 // Len returns the number of results.
@@ -287,9 +299,10 @@ func (ids *IDs) forgetOldest(q *savedResults, release func(Limits)) {
 	saved := q.Oldest()
 	release(saved.Limits)
 	ids.memory.Add(saved.caller, -saved.bytes())
-	q.index.Remove(indexTag(saved.caller, saved.requestID()), low31(q.Head()))
-	q.index.Shrink()
-	q.Pop()
+	if d := q.division; d != nil && q.Head() < d.next {
+		d.follow(saved, (*savedResults).pop, -1)
+	}
+	q.pop(saved)
 }
 
 // Decode writes the saved result to res, as a duplicate. res must be empty, except that its Hold is not nil.

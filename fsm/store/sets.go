@@ -24,6 +24,7 @@ type Sets struct {
 	bytes       int                      // the sum of setUse.bytes
 	maybeUnused []*bucket.Set            // may have no references; RemoveUnused checks them
 	content     []byte                   // a buffer for Intern
+	parent      *Sets                    // only during [Sets.KeepIDs]
 }
 
 type setKey struct {
@@ -101,6 +102,22 @@ func (ss *Sets) Adopt(other *bucket.Set) (s *bucket.Set, isNew bool) {
 	return ss.MustIntern(string(other.Encoded), other.Format).Set, true
 }
 
+// KeepIDs makes the sets that ss adopts from parent keep their ids until done is called, so that records can move
+// unchanged. ss must be empty, and parent must not add or remove a set meanwhile.
+func (ss *Sets) KeepIDs(parent *Sets) (done func()) {
+	ss.parent = parent
+	ss.byID = make([]*bucket.Set, len(parent.byID))
+	ss.uses = make([]setUse, len(parent.byID))
+	return func() {
+		ss.parent = nil
+		for id, s := range ss.byID {
+			if s == nil {
+				ss.free = append(ss.free, uint32(id))
+			}
+		}
+	}
+}
+
 // Decode is like Intern, but the set is not shared, and nothing can be stored with it. It changes nothing in ss.
 func (ss *Sets) Decode(encoded []byte, format uint8) (bucket.Edition, error) {
 	content, revision := splitRevision(nil, string(encoded), format)
@@ -118,9 +135,12 @@ func splitRevision(dst []byte, encoded string, format uint8) (content []byte, re
 }
 
 func (ss *Sets) add(s *bucket.Set) {
-	if n := len(ss.free); n > 0 {
+	switch n := len(ss.free); {
+	case ss.parent != nil && ss.parent.byBytes[keyOf(s)] != nil:
+		s.ID = ss.parent.byBytes[keyOf(s)].ID
+	case n > 0:
 		s.ID, ss.free = ss.free[n-1], ss.free[:n-1]
-	} else {
+	default:
 		s.ID = uint32(len(ss.byID))
 		ss.byID, ss.uses = append(ss.byID, nil), append(ss.uses, setUse{})
 	}
@@ -164,9 +184,12 @@ func (ss *Sets) Upgrade(format uint8) {
 func (ss *Sets) Ref(s *bucket.Set) { ss.uses[s.ID].refs++ }
 
 // Unref undoes [Sets.Ref].
-func (ss *Sets) Unref(s *bucket.Set) {
+func (ss *Sets) Unref(s *bucket.Set) { ss.AddRefs(s, -1) }
+
+// AddRefs is [Sets.Ref] n times, or [Sets.Unref] if n is negative.
+func (ss *Sets) AddRefs(s *bucket.Set, n int) {
 	use := &ss.uses[s.ID]
-	use.refs--
+	use.refs += n
 	if use.refs == 0 {
 		ss.maybeUnused = append(ss.maybeUnused, s)
 	}

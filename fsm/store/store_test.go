@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/fsm/holds"
@@ -106,16 +107,19 @@ func TestAPolicyLeavesRoomForOthers(t *testing.T) {
 func TestDividingMovesTheMemoryWithTheRecords(t *testing.T) {
 	from, to := shardtest.New(header.Newest), shardtest.New(header.Newest)
 	limit := shardtest.Tokens("a", 10)
-	fates := map[string]table.Fate{"stays": table.Stays, "moves": table.Moves, "twice": table.IsCopied}
-	for key := range fates {
+	const twice = bucket.PoolKey // the plan leaves shared buckets undecided
+	for _, key := range []string{"stays", "moves", twice} {
 		take(from, from.Limits(1, limit), key, 3)
 	}
-	from.Divide(store.Buckets, to.Store, func(_ *bucket.Set, rec table.Record) table.Fate { return fates[rec.Key()] })
-	for key, want := range map[string][2]int64{"stays": {7, 10}, "moves": {10, 7}, "twice": {7, 7}} {
+	from.Plan(func(slot uint16) bool { return slot == api.Slot("moves") })
+	done := to.Sets.KeepIDs(&from.Sets)
+	from.Divide(store.Buckets, to.Store, func(*bucket.Set, table.Record) table.Fate { return table.IsCopied })
+	done()
+	for key, want := range map[string][2]int64{"stays": {7, 10}, "moves": {10, 7}, twice: {7, 7}} {
 		got := [2]int64{from.Bucket(from.Limits(1, limit), key).Left(0), to.Bucket(to.Limits(1, limit), key).Left(0)}
 		testutil.Equal(t, key, got, want)
 	}
-	testutil.Equal(t, "keys", to.Sizes()["p"].Keys, 2)
+	testutil.Equal(t, "keys", to.Sizes()["p"].Keys, 1)
 	testutil.Equal(t, "sizes", to.Sizes()["p"], from.Sizes()["p"])
 }
 

@@ -37,6 +37,7 @@ func (st *Store) PutRecord(shelf Shelf, b *bucket.Bucket) {
 			if old != b.Set {
 				st.Sets.Ref(b.Set)
 				st.Sets.Unref(old)
+				t.ChangeSet(b.Place, b.Set.ID)
 			}
 			pack(b, rec, stored)
 			return
@@ -92,31 +93,6 @@ func (st *Store) release(shelf Shelf, rec table.Record) {
 		st.count(shelf, s, rec.Key(), RecordBytes(s, rec), -1)
 		st.Sets.Unref(s)
 	}
-}
-
-// Divide moves or copies the records of a shelf to an empty store, as fateOf says. It skips those whose set is unknown.
-func (st *Store) Divide(shelf Shelf, to *Store, fateOf func(*bucket.Set, table.Record) table.Fate) {
-	adopted := make([]*bucket.Set, len(st.Sets.byID)) // by the ids in st
-	st.tables[shelf].Divide(&to.tables[shelf], func(rec table.Record) (setID uint32, _ table.Fate) {
-		s := st.Sets.Get(rec.SetID())
-		if s == nil {
-			return 0, table.Stays
-		}
-		fate := fateOf(s, rec)
-		switch fate {
-		case table.Stays:
-			return 0, fate
-		case table.Moves:
-			st.release(shelf, rec)
-		}
-		if adopted[s.ID] == nil {
-			adopted[s.ID], _ = to.Sets.Adopt(s)
-		}
-		s = adopted[s.ID]
-		to.Sets.Ref(s)
-		to.count(shelf, s, rec.Key(), RecordBytes(s, rec), 1)
-		return s.ID, fate
-	})
 }
 
 // All iterates over the records of a shelf whose sets are known, in an order that differs between replicas.

@@ -38,12 +38,12 @@ soak: overlay long soakrace ## run the tests that make test and make check leave
 long: ## test the checkers, and run the random searches at their full length with fixed seeds
 	TEST_SOAK=1 $(TEST) -tags check,soak -timeout 30m $(SOAK_PACKAGES)
 
-# These share too little memory to be in RACE. Of the state machine's tests, only two write snapshots or peek while entries
+# These share too little memory to be in RACE. Of the state machine's tests, only a few write snapshots or peek while entries
 # are applied.
 .PHONY: soakrace
 soakrace:
 	$(RACE_TEST) ./httpapi/dashboard ./internal/test/frontends ./server/redis
-	$(RACE_TEST) -run 'TestReplicasAgree/round_0|TestAStalePeekNeverSeesHalfAnEntry' ./fsm
+	$(RACE_TEST) -run 'TestReplicasAgree/round_0|TestAStalePeekNeverSeesHalfAnEntry|TestPreparingALargeShard' ./fsm
 
 .PHONY: lint
 lint: ## check the formatting, and run go vet, also for macOS, and staticcheck

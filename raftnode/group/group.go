@@ -35,11 +35,12 @@ type Group struct {
 	wasDamaged bool // the group needed a repair when it was opened
 	added      bool // it was opened while the node ran
 
-	serving     atomic.Bool               // see Serving
-	repairing   atomic.Bool               // the group's files were damaged, and this node has yet to get its vote back
-	wasReady    atomic.Bool               // see [Groups.WhyNotReady]
-	pinnedUntil atomic.Pointer[time.Time] // BalanceLeaders leaves the leadership alone until then
-	pastLeaders pastLeaders
+	serving      atomic.Bool               // see Serving
+	repairing    atomic.Bool               // the group's files were damaged, and this node has yet to get its vote back
+	preparesFork atomic.Bool               // see [peers.ReplicaStatus]
+	wasReady     atomic.Bool               // see [Groups.WhyNotReady]
+	pinnedUntil  atomic.Pointer[time.Time] // BalanceLeaders leaves the leadership alone until then
+	pastLeaders  pastLeaders
 	// membersLock is a cancelable mutex. The leader holds it while it checks and changes the members.
 	membersLock *semaphore.Weighted
 }

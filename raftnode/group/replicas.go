@@ -48,6 +48,7 @@ func (gs *Groups) Run(ctx context.Context) {
 		case <-tick:
 		}
 		gs.openChildren(ctx)
+		gs.startPreparation(ctx)
 		gs.prepareChild()
 		gs.openWanted(ctx)
 	}

@@ -64,10 +64,3 @@ func TestAShardLoadsOnlyTheChunksOfTheCurrentRestore(t *testing.T) {
 	_, err := s.addChunkAsLeader(t.Context(), restoreChunk{ID: second + 1})
 	wantCode(t, "a restore that the catalog doesn't know yet", err, api.NoLeader)
 }
-
-func TestASplitIsAdvisedAfterAMillionKeys(t *testing.T) {
-	view := &catalogfsm.View{SlotMap: api.EvenSlotMap(1)}
-	testutil.Equal(t, "the advice at a million", splitAdvice(1, api.Slots, manyBuckets, view), "")
-	testutil.Contains(t, "the advice beyond", splitAdvice(1, api.Slots, manyBuckets+1, view), "split --to 2")
-	testutil.Equal(t, "the advice for one slot", splitAdvice(1, 1, manyBuckets+1, view), "")
-}

@@ -22,7 +22,7 @@ func (g *Group) ReplicaStatus() peers.ReplicaStatus {
 		LastCommand: command, Serving: serving,
 		AwaitsDemotion: g.repairState().AwaitsDemotion(), Repairing: g.repairing.Load(),
 		MayHaveLostLog: g.Replica.MayHaveLostLog(), Incomplete: g.repairState() != nil,
-		SlowDisk: g.Replica.DiskStuck() || g.groups.hasSlowDisk(),
+		SlowDisk: g.Replica.DiskStuck() || g.groups.hasSlowDisk(), PreparesFork: g.preparesFork.Load(),
 	}
 	if g.catalogView().HasGrown() {
 		r.Voters, r.Nonvoters = g.Replica.Membership()
@@ -168,30 +168,4 @@ func (g *Group) lag() uint64 {
 	commit, _ := g.peers.LeaderCommit(g.ID)
 	commit = max(commit, g.Replica.Committed())
 	return commit - min(commit, g.Replica.Applied())
-}
-
-// manyBuckets is how many buckets and rows of usage a split divides in about half a second.
-const manyBuckets = 1_000_000
-
-// splitAdvice returns "" unless a shard has many buckets, and a split can help.
-func splitAdvice(shard uint32, slots, buckets int, view *catalogfsm.View) string {
-	if canSplit := slots > 1 && view.Shards() < api.MaxShards && len(view.Splits) == 0; !canSplit || buckets <= manyBuckets {
-		return ""
-	}
-	return fmt.Sprintf("shard %d has over a million keys, and a split pauses it for longer as it grows; "+
-		"unless most belong to one pool or {tag}, run 'rlstore cluster split --to %d' soon", shard, min(2*view.Shards(), api.MaxShards))
-}
-
-// Warnings says which of the shards that this node leads should be split.
-func (gs *Groups) Warnings() (list []string) {
-	for _, shard := range gs.Shards() {
-		if !shard.Serving() {
-			continue
-		}
-		stats := shard.Machine.Stats()
-		if advice := splitAdvice(shard.ID, stats.Slots, stats.Buckets, shard.catalogView()); advice != "" {
-			list = append(list, advice)
-		}
-	}
-	return list
 }

@@ -116,6 +116,8 @@ type ReplicaStatus struct {
 	MayHaveLostLog bool `json:"unsure,omitempty"`
 	// Incomplete says that the replica lacks entries that this node confirmed before it lost or dropped its files.
 	Incomplete bool `json:"incomplete,omitempty"`
+	// PreparesFork says that the replica is still dividing its tables for the next fork.
+	PreparesFork bool `json:"prepares_fork,omitempty"`
 	// SlowDisk says that a write of entries is stuck, or was lately.
 	SlowDisk bool `json:"slow_disk,omitempty"`
 	// Unconfirmed is how long the catalog's leader has not heard from a majority. Another may have replaced it since.

@@ -34,6 +34,9 @@ func (e Entry) Tag() uint32 { return uint32(e >> 32) }
 // Value returns the entry's value.
 func (e Entry) Value() uint32 { return uint32(e) - 1 }
 
+// Len returns the number of entries, without the staged ones.
+func (x *Index) Len() int { return x.n }
+
 // Find returns the first entry with this tag whose value matches, or 0.
 func (x *Index) Find(tag uint32, matches func(value uint32) bool) Entry {
 	for i := int(tag >> x.shift); x.n > 0; i++ {
@@ -52,9 +55,6 @@ func (x *Index) Add(tag, value uint32) {
 
 // Stage is like Add for many entries in any order. Until [Index.Flush], only UpdateAll sees the entry.
 func (x *Index) Stage(tag, value uint32) { x.staged = append(x.staged, makeEntry(tag, value)) }
-
-// Expect makes room to stage n entries.
-func (x *Index) Expect(n int) { x.staged = make([]Entry, 0, n) }
 
 // Flush adds the staged entries.
 func (x *Index) Flush() {

@@ -36,10 +36,13 @@ type Table struct {
 	bytes   int // of all records, including dead ones
 
 	epoch        uint64 // captures so far
-	openCaptures int    // while there are any, pages of earlier epochs must not change
+	openCaptures int
+	frozen       uint64 // pages of earlier epochs must not change, because a capture may read them
+	borrowed     uint64 // the lowest value of frozen, for the captures of the table that this one was divided from
 
-	untidy int               // the stripes below this number have not been compacted since Divide
-	swept  []hashindex.Entry // buffer for sweepStripe
+	division *division // nil without a plan; see divide.go
+
+	swept, sorted []hashindex.Entry // buffers
 }
 
 type stripe struct {
@@ -60,6 +63,7 @@ type page struct {
 type Place struct {
 	Hash  uint64
 	Found bool
+	part  Fate
 	addr  uint32
 }
 
@@ -78,33 +82,44 @@ func (t *Table) Bytes() int { return t.bytes }
 
 // Find looks for a record that has this hash and key, and matches.
 func (t *Table) Find(hash uint64, key string, matches func(Record) bool) Place {
-	s := t.stripeOf(hash)
-	e := s.index.Find(tagOf(hash), func(addr uint32) bool {
-		r := s.record(addr)
-		return r.Key() == key && matches(r)
-	})
-	return Place{hash, e != 0, e.Value()}
+	for part := range t.parts() {
+		s := t.part(part, StripeOf(hash))
+		e := s.index.Find(tagOf(hash), func(addr uint32) bool {
+			r := s.record(addr)
+			return r.Key() == key && matches(r)
+		})
+		if e != 0 {
+			return Place{hash, true, part, e.Value()}
+		}
+	}
+	return Place{Hash: hash}
 }
 
 // Get returns a record that was found, for reading.
-func (t *Table) Get(at Place) Record { return t.stripeOf(at.Hash).record(at.addr) }
+func (t *Table) Get(at Place) Record { return t.part(at.part, StripeOf(at.Hash)).record(at.addr) }
 
-// Edit returns a record that was found, so that the caller can change its header and its words.
+// Edit returns a record that was found, so that the caller can change its timestamp and its words. Only
+// [Table.ChangeSet] may change its set id.
 func (t *Table) Edit(at Place) Record {
-	s := t.stripeOf(at.Hash)
+	s := t.part(at.part, StripeOf(at.Hash))
 	t.unshare(s, int(at.addr>>pageShift))
 	return s.record(at.addr)
 }
 
 // Insert adds a record, and returns it so that the caller can fill in its header and its words.
 func (t *Table) Insert(hash uint64, key string, words int) Record {
-	return t.add(hash, RecordSize(len(key), words), (*hashindex.Index).Add).withKey(key, words)
+	s := t.stripeOf(hash)
+	if t.division != nil {
+		s = t.part(Undecided, StripeOf(hash))
+	}
+	return t.add(s, tagOf(hash), RecordSize(len(key), words), (*hashindex.Index).Add).withKey(key, words)
 }
 
-// Stage is like Insert for the records of a snapshot or of another table, which come in the order of their hashes. Insert
-// would need quadratic time for those. Find, Sweep and Divide miss the record until [Table.Flush].
+// Stage is like Insert for the records of a snapshot, which come in the order of their hashes. Insert would need
+// quadratic time for those. Find, Sweep and Divide miss the record until [Table.Flush].
 func (t *Table) Stage(hash uint64, key string, words int) Record {
-	return t.add(hash, RecordSize(len(key), words), (*hashindex.Index).Stage).withKey(key, words)
+	r := t.add(t.stripeOf(hash), tagOf(hash), RecordSize(len(key), words), (*hashindex.Index).Stage)
+	return r.withKey(key, words)
 }
 
 // Flush adds the staged records to the index.
@@ -115,10 +130,9 @@ func (t *Table) Flush() {
 }
 
 // add returns the memory for a new record.
-func (t *Table) add(hash uint64, size int, index func(x *hashindex.Index, tag, addr uint32)) Record {
-	s := t.stripeOf(hash)
+func (t *Table) add(s *stripe, tag uint32, size int, index func(x *hashindex.Index, tag, addr uint32)) Record {
 	r, addr := t.allocate(s, size)
-	index(&s.index, tagOf(hash), addr)
+	index(&s.index, tag, addr)
 	s.bytes += len(r)
 	t.bytes += len(r)
 	t.records++
@@ -127,16 +141,17 @@ func (t *Table) add(hash uint64, size int, index func(x *hashindex.Index, tag, a
 
 // Delete removes a record that was found.
 func (t *Table) Delete(at Place) {
-	s := t.stripeOf(at.Hash)
+	s := t.part(at.part, StripeOf(at.Hash))
 	s.index.Remove(tagOf(at.Hash), at.addr)
-	t.markDead(s, at.addr)
+	t.markDead(at.part, s, at.addr)
 	t.compact(s)
 }
 
-// markDead removes a record that has left the index, without moving any other.
-func (t *Table) markDead(s *stripe, addr uint32) {
+// markDead removes a record that has left the index of a part, without moving any other.
+func (t *Table) markDead(part Fate, s *stripe, addr uint32) {
 	t.unshare(s, int(addr>>pageShift))
 	r := s.record(addr)
+	t.tally(part, r, -1)
 	r[offDead] |= deadFlag
 	s.dead += r.size()
 	t.records--
@@ -202,18 +217,11 @@ func (t *Table) Prefetch(hashes []uint64) (sum uint64) {
 	return sum
 }
 
-// tidyBudget is how much of a sweep's budget lets it compact one more stripe after [Table.Divide].
-const tidyBudget = 256
-
 // Sweep visits about budget records, from the hash cursor on, and deletes those for which drop returns true.
 // It returns the cursor for the next call. With n records, it covers at most budget/n of all hashes.
 //
 // Which records it visits depends only on their hashes, not on the layout in memory. Their order may vary.
 func (t *Table) Sweep(cursor uint64, budget int, drop func(Record) bool) uint64 {
-	for n := 0; t.untidy > 0 && n <= budget/tidyBudget; n++ {
-		t.untidy--
-		t.compact(&t.stripes[t.untidy])
-	}
 	if t.records == 0 {
 		return cursor
 	}
@@ -234,27 +242,36 @@ func (t *Table) Sweep(cursor uint64, budget int, drop func(Record) bool) uint64 
 // sweepStripe sweeps at most window hashes, and stops at the end of the cursor's stripe. It returns how many
 // records it visited and how many hashes it covered.
 func (t *Table) sweepStripe(cursor, window uint64, budget int, drop func(Record) bool) (visited int, covered uint64) {
-	s, first := t.stripeOf(cursor), tagOf(cursor)
+	stripe, first := StripeOf(cursor), tagOf(cursor)
 	last := uint32(min(uint64(first)+window, 1<<32) - 1)
-	t.swept = s.index.AppendRange(t.swept[:0], first, last)
+	var starts [Undecided + 2]int // of each part's entries in t.swept
+	t.swept = t.swept[:0]
+	for part := range t.parts() {
+		t.swept = t.part(part, stripe).index.AppendRange(t.swept, first, last)
+		starts[part+1] = len(t.swept)
+	}
 	if len(t.swept) > budget { // stop after a whole tag, because the order within one depends on the layout
-		slices.Sort(t.swept)
-		last = t.swept[budget-1].Tag()
+		t.sorted = append(t.sorted[:0], t.swept...)
+		slices.Sort(t.sorted)
+		last = t.sorted[budget-1].Tag()
 	}
-	for _, e := range t.swept {
-		if e.Tag() > last {
-			break
+	for part := range t.parts() {
+		s := t.part(part, stripe)
+		for _, e := range t.swept[starts[part]:starts[part+1]] {
+			if e.Tag() > last {
+				continue
+			}
+			visited++
+			if drop(s.record(e.Value())) {
+				s.index.Remove(e.Tag(), e.Value())
+				t.markDead(part, s, e.Value())
+			}
 		}
-		visited++
-		if drop(s.record(e.Value())) {
-			s.index.Remove(e.Tag(), e.Value())
-			t.markDead(s, e.Value())
+		if isDone := last == 1<<32-1 || t.records == 0; isDone {
+			s.index.Shrink()
 		}
+		t.compact(s)
 	}
-	if isDone := last == 1<<32-1 || t.records == 0; isDone {
-		s.index.Shrink()
-	}
-	t.compact(s)
 	return visited, uint64(last-first) + 1
 }
 
@@ -265,7 +282,13 @@ const Stripes = stripes
 func StripeOf(hash uint64) int { return int(uint8(hash >> 32)) }
 
 // Stripe returns the records of a stripe. Unlike a capture, they are valid only until the table changes.
-func (t *Table) Stripe(i int) Pages { return t.stripes[i].pages }
+func (t *Table) Stripe(i int) Pages {
+	pages := t.stripes[i].pages
+	for part := Moves; part < t.parts(); part++ {
+		pages = slices.Concat(pages, t.part(part, i).pages)
+	}
+	return pages
+}
 
 // Capture is a frozen view of a table. Another goroutine may read it while the table changes.
 type Capture struct {
@@ -277,20 +300,27 @@ type Capture struct {
 // Capture copies a pointer for each page. Until [Capture.Release], the table copies a page before it changes it.
 func (t *Table) Capture() *Capture {
 	t.epoch++
+	t.frozen = t.epoch
 	t.openCaptures++
 	c := &Capture{Len: t.records, table: t}
 	for i := range t.stripes {
-		c.Stripes[i] = slices.Clone(t.stripes[i].pages)
+		c.Stripes[i] = slices.Clone(t.Stripe(i))
 	}
 	return c
 }
 
 // Release ends the capture. It changes the table, so it needs the same lock.
-func (c *Capture) Release() { c.table.openCaptures-- }
+func (c *Capture) Release() {
+	t := c.table
+	t.openCaptures--
+	if t.openCaptures == 0 {
+		t.frozen = t.borrowed
+	}
+}
 
 // unshare replaces page i of a stripe with a copy if a capture may read it.
 func (t *Table) unshare(s *stripe, i int) {
-	if t.openCaptures > 0 && s.pages[i].epoch < t.epoch {
+	if s.pages[i].epoch < t.frozen {
 		own := *s.pages[i]
 		own.epoch = t.epoch
 		s.pages[i] = &own
