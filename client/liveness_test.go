@@ -212,14 +212,25 @@ func (s *survivor) countOpenConns(matches func(*wiredConn) bool) (count int) {
 	return count
 }
 
-// findBlackHoles sends takes while the client has a black-holed connection, because only traffic can reveal one. All
-// other clients must recover while idle.
+// findBlackHoles sends takes while the client has a black-holed connection, because only traffic can reveal one. The
+// takes go to all shards, since the connection may be to any node. All other clients must recover while idle.
 func (s *survivor) findBlackHoles() {
 	isBlackHole := func(conn *wiredConn) bool { return conn.isForgotten.Load() }
 	for start := time.Now(); time.Since(start) < blackHoleTime && s.countOpenConns(isBlackHole) > 0; {
-		_ = takeWithin(time.Second, s.Client, s.keys[0])
+		var takes sync.WaitGroup
+		for _, key := range s.keys {
+			takes.Go(func() { _ = takeWithin(time.Second, s.Client, key) })
+		}
+		takes.Wait()
 		time.Sleep(100 * time.Millisecond)
 	}
+	// No take may have reached a connection deep in a pool. Only TCP keepalive would end that one.
+	s.w.eachConn(func(conn *wiredConn) {
+		isUnused := !conn.isStream.Load() && !conn.hasLostBytes.Load()
+		if conn.client == s.wiredClient && isBlackHole(conn) && isUnused {
+			conn.reset()
+		}
+	})
 }
 
 // checkShards checks that each shard allows and denies in each mode, and that its permit is free. Nothing is retried.

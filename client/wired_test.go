@@ -259,12 +259,13 @@ type wiredConn struct {
 	node   *wiredNode
 	client *wiredClient
 
-	isForgotten atomic.Bool // by a firewall, which drops its bytes
-	losesAnswer atomic.Bool // it breaks when the node next sends something
-	isClosed    atomic.Bool
-	isStream    atomic.Bool
-	isForAdmin  atomic.Bool // it has fetched a policy, so it belongs to the pool for administrative requests
-	writes      atomic.Int64
+	isForgotten  atomic.Bool // by a firewall, which drops its bytes
+	hasLostBytes atomic.Bool // since it was forgotten
+	losesAnswer  atomic.Bool // it breaks when the node next sends something
+	isClosed     atomic.Bool
+	isStream     atomic.Bool
+	isForAdmin   atomic.Bool // it has fetched a policy, so it belongs to the pool for administrative requests
+	writes       atomic.Int64
 }
 
 func (c *wiredConn) Write(p []byte) (int, error) {
@@ -321,6 +322,8 @@ func (c *wiredConn) carry(from, to net.Conn, isAnswer bool) {
 		}
 		if !c.isForgotten.Load() {
 			segments <- s
+		} else {
+			c.hasLostBytes.Store(true)
 		}
 	}
 }
