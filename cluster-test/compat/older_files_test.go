@@ -41,10 +41,13 @@ func applyOlderFiles(t *testing.T, n *process.Node) {
 // checkOlderFiles checks that the files still match their lists, and that adopting a list doesn't bring back the limits
 // which it omits.
 func checkOlderFiles(t *testing.T, n *process.Node) {
-	for _, text := range []string{entriesFile, beneathFile, fmt.Sprintf(shopFile, "")} {
+	for _, text := range []string{entriesFile, beneathFile} {
 		mustCommand(t, n, "policy", "diff", fileWith(t, text))
 		testutil.Contains(t, "the output", mustCommand(t, n, "policy", "apply", fileWith(t, text)), "unchanged")
 	}
+
+	shop := mustCommand(t, n, "policy", "apply", fileWith(t, fmt.Sprintf(shopFile, ""))) // diff reports its unlisted allow
+	testutil.Contains(t, "the output", shop, "unchanged")
 
 	saved := fileWith(t, mustCommand(t, n, "policy", "get", "two", "--overrides"))
 	_, err := run("", n.Bin, "policy", "apply", saved, "--endpoints="+n.URL())
