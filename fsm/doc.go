@@ -74,7 +74,7 @@
 //	switches.go        how an edit reaches idle buckets
 //	usage.go           lists usage; credit_list.go lists credits
 //	outbox.go          the warnings that wait for delivery as webhooks
-//	divide.go          how a shard is divided, by a fork (fork.go) or for a restore (backup_split.go)
+//	divide.go          how a shard is divided, by a fork (fork.go, fork_prepare.go) or for a restore (backup_split.go)
 //	backup_restore.go  how a backup is restored
 //	pass_time.go       how a backup or a stopped node's state catches up with the present
 //
