@@ -21,12 +21,10 @@ type routes struct {
 }
 
 type route struct {
-	method   string         // "" for all
-	prefix   *regexp.Regexp // for normalized paths
-	literals []string       // the prefix's segments, without its placeholders
+	method   string   // "" for all
+	parts    []string // the normalized prefix, split at its placeholders
+	literals []string // the prefix's segments without its placeholders, each after a slash
 	policies []string
-
-	hasPlaceholder bool
 }
 
 func parseRoutes(always, further, exempt []string) (rs routes, err error) {
@@ -92,22 +90,24 @@ func parseRoute(method, text string) (r route, err error) {
 	if !hasList {
 		return r, errors.New("the route names no policies; use one like /search=search")
 	}
-	segments := strings.Split(prefix, "/")
-	for i, segment := range segments {
+	r.parts = []string{""}
+	for segment := range strings.SplitSeq(prefix[1:], "/") {
+		last := &r.parts[len(r.parts)-1]
+		*last += "/"
 		switch {
 		case placeholder.MatchString(segment):
-			segments[i] = "[^/]+"
-			r.hasPlaceholder = true
+			r.parts = append(r.parts, "")
 		case patternSyntax.MatchString(segment):
 			return r, errors.New("a route is a prefix without wildcards or a query; " +
 				"use {name} for a whole segment, as in /users/{id}/export")
 		default:
-			segments[i] = regexp.QuoteMeta(normalize(segment))
-			r.literals = append(r.literals, segmentsOf(normalize(segment))...)
+			*last += normalize(segment)
+			for _, literal := range strings.FieldsFunc(normalize(segment), mayEndSegment) {
+				r.literals = append(r.literals, "/"+literal)
+			}
 		}
 	}
 	r.method = method
-	r.prefix = regexp.MustCompile("^" + strings.Join(segments, "/"))
 	r.policies, err = parsePolicies(list)
 	return r, err
 }
@@ -140,9 +140,9 @@ func (rs routes) policiesFor(r *http.Request) []string {
 	if len(rs.further) == 0 {
 		return names
 	}
-	paths := possiblePaths(r)
+	paths, method := possiblePaths(r), possibleMethodsOf(r)
 	for _, route := range rs.further {
-		if slices.ContainsFunc(paths, route.covers) && mayHaveMethod(r, route.method) {
+		if slices.ContainsFunc(paths, route.covers) && method.mayBe(route.method) {
 			isListed := func(name string) bool { return slices.Contains(route.policies, name) }
 			names = append(slices.DeleteFunc(slices.Clone(names), isListed), route.policies...)
 		}
@@ -150,19 +150,31 @@ func (rs routes) policiesFor(r *http.Request) []string {
 	return names
 }
 
+// covers runs for each route, even for a visitor who is denied, so it only searches the path.
 func (r route) covers(p possiblePath) bool {
-	isUnclear := p.isAmbiguous || r.hasPlaceholder && p.hasEncodedSlash
-	return r.prefix.MatchString(p.text) || isUnclear && r.occursIn(segmentsOf(p.text))
+	isUnclear := p.isAmbiguous || len(r.parts) > 1 && p.hasEncodedSlash
+	return r.starts(p.text) || isUnclear && r.occursIn(p.segments)
+}
+
+func (r route) starts(path string) bool {
+	path, ok := strings.CutPrefix(path, r.parts[0])
+	for _, part := range r.parts[1:] {
+		end := strings.IndexByte(path, '/') // of the placeholder's segment
+		if !ok || end <= 0 {
+			return false
+		}
+		path, ok = strings.CutPrefix(path[end:], part)
+	}
+	return ok
 }
 
 // occursIn reports whether the prefix would match after removing some segments. That covers every way to resolve an
 // ambiguous path, without knowing the application's.
-func (r route) occursIn(segments []string) bool {
-	missing := r.literals
-	for _, segment := range segments {
-		if len(missing) > 0 && strings.HasPrefix(segment, missing[0]) {
-			missing = missing[1:]
+func (r route) occursIn(segments string) (found bool) {
+	for _, literal := range r.literals {
+		if _, segments, found = strings.Cut(segments, literal); !found {
+			return false
 		}
 	}
-	return len(missing) == 0
+	return true
 }

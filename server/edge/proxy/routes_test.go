@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"fmt"
 	"net/http"
 	"net/url"
 	"path"
@@ -66,7 +67,7 @@ func TestAPlaceholderMatchesOneSegment(t *testing.T) {
 				"/users/é|%2Fb/export", "/users/a%252Fb/export", "/users//export", "/users/%20/export",
 				"/users/;/export", "/users/7/x/../export",
 			},
-			"site": {"/users/export", "/users/7", "/users/7/8/export", "/v2/users/7/export", "/users/a%2Fb"},
+			"site": {"/users", "/users/export", "/users/7", "/users/7/8/export", "/v2/users/7/export", "/users/a%2Fb"},
 		})
 	}
 }
@@ -108,6 +109,25 @@ func TestNoSpellingOfAPathAvoidsARoute(t *testing.T) {
 			"/my%20api/search", "*", "/v2/api/search/", "/api/v2/search-tips/",
 		},
 	})
+}
+
+func TestALongRequestIsParsedOnceForAllRoutes(t *testing.T) {
+	long := strings.Repeat("a/", 30_000)
+	for _, target := range []string{"/a//" + long, "/a%2Fb/" + long, "/a/b/c?" + long} {
+		u, err := url.ParseRequestURI(target)
+		testutil.Must(t, err)
+		r := &http.Request{Method: http.MethodPost, URL: u}
+		allocations := func(routes int) float64 {
+			var rules []string
+			for i := range routes {
+				rules = append(rules, fmt.Sprintf("/v1/thing%d=x /v1/{id}/thing%d=x PUT /a/=x", i, i))
+			}
+			rs := mustRoutes(t, "site", rules...)
+			return testing.AllocsPerRun(1, func() { rs.policiesFor(r) })
+		}
+		const slack = 40 // less than one for each route; package regexp allocates when its pool was emptied
+		testutil.Between(t, "allocations for "+target[:8], allocations(50), 0, allocations(1)+slack)
+	}
 }
 
 func TestARouteNeverLiftsALimit(t *testing.T) {

@@ -28,6 +28,7 @@ var (
 // A possiblePath is one way to read the path of a request.
 type possiblePath struct {
 	text            string // normalized, and ending in a slash so that the prefix /api/ matches /api
+	segments        string // text, with a slash wherever a segment may end
 	isAmbiguous     bool
 	hasEncodedSlash bool
 }
@@ -61,7 +62,9 @@ func mountsOf(r *http.Request) (mounts []mount) {
 func readPath(raw string) possiblePath {
 	path := normalize(unescape(raw))
 	text := withFinalSlash(path)
-	return possiblePath{text, ambiguous.MatchString(text), strings.Count(path, "/") > strings.Count(raw, "/")}
+	segments := "/" + strings.Join(strings.FieldsFunc(text, mayEndSegment), "/")
+	hasEncodedSlash := strings.Count(path, "/") > strings.Count(raw, "/")
+	return possiblePath{text, segments, ambiguous.MatchString(text), hasEncodedSlash}
 }
 
 func rawPath(r *http.Request) string { return cmp.Or(r.URL.RawPath, r.URL.EscapedPath()) }
@@ -81,17 +84,18 @@ func normalize(text string) string {
 	return strings.ToLower(strings.ToUpper(unescape(text))) // only the first step turns ſ into S
 }
 
-func segmentsOf(path string) []string {
-	return strings.FieldsFunc(path, func(c rune) bool { return c <= ' ' || strings.ContainsRune(`/\;?#`, c) })
+func mayEndSegment(c rune) bool { return c <= ' ' || strings.ContainsRune(`/\;?#`, c) }
+
+// possibleMethods lists the methods with which an application could handle a request, in uppercase.
+type possibleMethods string
+
+func possibleMethodsOf(r *http.Request) possibleMethods {
+	return possibleMethods(strings.ToUpper(strings.Join(append(methodOverrides(r), r.Method), ",")))
 }
 
-// mayHaveMethod reports whether an application could handle r with method. Every request may have the method "".
-func mayHaveMethod(r *http.Request, method string) bool {
-	names := func(text string) bool {
-		text = strings.ToUpper(text)
-		return strings.Contains(text, method) || method == http.MethodGet && strings.Contains(text, http.MethodHead)
-	}
-	return names(r.Method) || slices.ContainsFunc(methodOverrides(r), names)
+// mayBe is always true for the method "".
+func (m possibleMethods) mayBe(method string) bool {
+	return strings.Contains(string(m), method) || method == http.MethodGet && m.mayBe(http.MethodHead)
 }
 
 // methodOverrides returns the values with which r asks for another method.
