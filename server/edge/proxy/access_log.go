@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// accessLine is one line of the access log. 'rlstore simulate' reads its time, and its key or else its address.
+// accessLine is one line of the access log. 'rlstore simulate' recognizes it by source and duration_ms.
 type accessLine struct {
 	Time       time.Time `json:"time"` // when the request arrived
 	RemoteAddr string    `json:"remote_addr,omitempty"`

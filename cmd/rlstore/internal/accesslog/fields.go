@@ -58,6 +58,8 @@ type fields struct {
 	forwarded, peer         *field
 	envoysPeer              *field
 	logger, message, status *field
+
+	source, duration, visitor, policies, deniedBy *field // of the edge's log
 }
 
 func (f *fields) init(l *Log) {
@@ -77,6 +79,8 @@ func (f *fields) init(l *Log) {
 	f.date, f.forwarded, f.peer = f.add("", "date"), f.add("", usualForwarded...), f.add("", usualPeers...)
 	f.envoysPeer = f.add("", "downstream_remote_address")
 	f.logger, f.message, f.status = f.add("", "logger"), f.add("", "msg", "message"), f.add("", usualStatuses...)
+	f.source, f.duration, f.visitor = f.add("", "source"), f.add("", "duration_ms"), f.add("", "remote_addr")
+	f.policies, f.deniedBy = f.add("", "policies"), f.add("", "denied_by")
 }
 
 func (f *fields) add(flag string, names ...string) *field {
@@ -130,6 +134,10 @@ func (f *file) request() (r entry, reason string) {
 	}
 	if r.time, reason = f.times.parse(f.time.value); reason != "" {
 		return r, reason
+	}
+	r.edge = f.edgeCheck()
+	if r.edge != nil && r.edge.Policies == "" {
+		return r, reasonUnchecked
 	}
 	if r.source < 0 {
 		return r, "the line has no key"

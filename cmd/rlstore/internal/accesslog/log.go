@@ -33,11 +33,12 @@ type Request struct {
 	arrival uint32 // keeps requests with the same time in the order of their lines
 }
 
-// Key is a caller.
+// Key is a caller. In the edge's log, a caller has a key for each different check.
 type Key struct {
 	Name     string
 	Requests int64
-	Address  bool // it is an IP address, so its takes are anonymous
+	Address  bool       // it is an IP address, so its takes are anonymous
+	Edge     *EdgeCheck // nil in other logs
 }
 
 // KeyField is a field in which a line may have its key.
@@ -141,7 +142,7 @@ func (l *Log) countServer(container []byte, format format) {
 func (l *Log) add(r *entry) error {
 	l.KeyFields[r.source].Requests++
 	l.countServer(r.container, r.format)
-	i := l.indexOf(r.key)
+	i := l.indexOf(r.key, r.edge)
 	l.Keys[i].Requests++
 	l.Requests++
 	l.HasFractions = l.HasFractions || r.time%int64(time.Second) != 0
@@ -150,8 +151,8 @@ func (l *Log) add(r *entry) error {
 }
 
 // indexOf returns the index of the key that /v1/check would make of a value. It adds the key if it is new.
-func (l *Log) indexOf(value []byte) uint32 {
-	if i, ok := l.keyIndex[string(value)]; ok {
+func (l *Log) indexOf(value []byte, edge *EdgeCheck) uint32 {
+	if i, ok := l.keyIndex[string(value)]; ok && edge == nil {
 		return i
 	}
 	name := string(value)
@@ -159,13 +160,17 @@ func (l *Log) indexOf(value []byte) uint32 {
 	if name = cmp.Or(address, name); api.CheckKey(name) != nil {
 		name = keyhash.Of(name)
 	}
-	i, ok := l.keyIndex[name]
+	id := name
+	if edge != nil {
+		id = strings.Join([]string{name, edge.Address, edge.Policies, edge.DeniedBy}, "\n")
+	}
+	i, ok := l.keyIndex[id]
 	if !ok {
 		if l.keyIndex == nil {
 			l.keyIndex = map[string]uint32{}
 		}
 		i = uint32(len(l.Keys))
-		l.keyIndex[name], l.Keys = i, append(l.Keys, Key{Name: name, Address: address != ""})
+		l.keyIndex[id], l.Keys = i, append(l.Keys, Key{Name: name, Address: address != "", Edge: edge})
 	}
 	return i
 }

@@ -38,6 +38,7 @@ type entry struct {
 	key        []byte
 	source     int // index into [Log.KeyFields]
 	verdict    verdict
+	edge       *EdgeCheck // nil in other logs
 
 	at        Place
 	container []byte

@@ -11,7 +11,6 @@ import (
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/accesslog"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policy/describe"
-	"github.com/rlstore/rlstore/internal/util/clientip"
 )
 
 const topKeys = 10
@@ -19,7 +18,7 @@ const topKeys = 10
 // replay runs one candidate. Its shards work in parallel, and their number doesn't change the result.
 type replay struct {
 	keys   []accesslog.Key
-	groups []uint32      // for each key of the log, its index in keys; nil if that is the same
+	groups []uint32      // for each key of the log, its index in keys, or notReplayed
 	sets   []*policy.Set // for each key
 	chart  *Chart
 	shards []*shard
@@ -28,15 +27,12 @@ type replay struct {
 	report      PolicyReport
 }
 
-func newReplay(c Candidate, keys []accesslog.Key, chart *Chart) (*replay, error) {
+func newReplay(c Candidate, log *accesslog.Log, chart *Chart) (*replay, error) {
 	catalog, err := c.catalog(chart.Start, chart.end())
 	if err != nil {
 		return nil, err
 	}
-	var groups []uint32
-	if policy.CountsNetworks(c.Policy.Check) {
-		keys, groups = byNetwork(keys)
-	}
+	keys, groups := c.keysIn(log)
 	p := &replay{
 		groups: groups,
 		keys:   keys, sets: make([]*policy.Set, len(keys)), chart: chart, deniedByKey: make([]int64, len(keys)),
@@ -48,13 +44,18 @@ func newReplay(c Candidate, keys []accesslog.Key, chart *Chart) (*replay, error)
 	named, _ := catalog.LimitSet(c.Policy.Name)
 	anonymous, _ := catalog.LimitSet(api.Anonymous(c.Policy.Name))
 	addresses, mayOverflow := 0, false
+	unchecked := log.Requests
 	for i, key := range keys {
+		unchecked -= key.Requests
 		set := named
 		if key.Address {
 			set, addresses = anonymous, addresses+1
 		}
 		p.sets[i] = set.ForKey(key.Name)
 		mayOverflow = mayOverflow || set.MaxKeys != 0 && set.MaxKeys < int64(len(keys))
+	}
+	if unchecked > 0 {
+		p.notef("Left out, because the edge wouldn't charge this policy for them: %s.", countRequests(unchecked))
 	}
 	if addresses > 0 && anonymous != named {
 		p.notef("The anonymous limits apply to %s.", describe.Count(addresses, "address", "addresses"))
@@ -67,24 +68,6 @@ func newReplay(c Candidate, keys []accesslog.Key, chart *Chart) (*replay, error)
 		p.shards = append(p.shards, newShard(p, number))
 	}
 	return p, nil
-}
-
-// byNetwork merges the addresses among keys as the source network does.
-func byNetwork(keys []accesslog.Key) (merged []accesslog.Key, groups []uint32) {
-	indexOf := map[string]uint32{}
-	for _, key := range keys {
-		if addresses, ok := policy.NetworkOfKey(key.Name); ok && key.Address {
-			key.Name = clientip.NetworkKey(addresses.Addr())
-		}
-		if i, isKnown := indexOf[key.Name]; isKnown {
-			merged[i].Requests += key.Requests
-		} else {
-			indexOf[key.Name] = uint32(len(merged))
-			merged = append(merged, key)
-		}
-		groups = append(groups, indexOf[key.Name])
-	}
-	return merged, groups
 }
 
 func (p *replay) notef(format string, args ...any) {

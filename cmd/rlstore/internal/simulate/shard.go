@@ -29,10 +29,8 @@ func newShard(p *replay, number int) *shard {
 // takeAll takes the tokens for the shard's part of a sorted block.
 func (s *shard) takeAll(block []accesslog.Request) error {
 	for _, r := range block {
-		if s.groups != nil {
-			r.Key = s.groups[r.Key]
-		}
-		if int(r.Key)%len(s.shards) != s.number {
+		r.Key = s.groups[r.Key]
+		if r.Key == notReplayed || int(r.Key)%len(s.shards) != s.number {
 			continue
 		}
 		res, described := s.machine.Take(uint64(r.Time), s.sets[r.Key], s.keys[r.Key].Name, r.Cost)

@@ -81,7 +81,7 @@ func Run(log *accesslog.Log, candidates []Candidate, progress func(done int64)) 
 	}
 	var replays []*replay
 	for _, c := range candidates {
-		p, err := newReplay(c, log.Keys, &r.Chart)
+		p, err := newReplay(c, log, &r.Chart)
 		if err != nil {
 			return nil, fmt.Errorf("%s: policy %s: %w", c.File, c.Policy.Name, err)
 		}

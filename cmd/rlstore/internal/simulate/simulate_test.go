@@ -152,6 +152,55 @@ func TestOverridesApply(t *testing.T) {
 	}
 }
 
+func TestTheEdgesLogIsReplayedAsTheEdgeChecksIt(t *testing.T) {
+	line := func(address, more string) string {
+		const text = `{"time":"2027-01-05T09:30:00Z","remote_addr":"%s","source":"edge","duration_ms":0%s}` + "\n"
+		return fmt.Sprintf(text, address, more)
+	}
+	log := line("192.0.2.1", `,"key":"ann","policies":"site,web"`) +
+		line("192.0.2.1", `,"key":"bob","policies":"site,web"`) +
+		strings.Repeat(line("192.0.2.1", `,"policies":"site,web,login","denied_by":"site"`), 3) +
+		line("192.0.2.2", `,"key":"ann","policies":"site,web","denied_by":"web"`) +
+		line("192.0.2.3", `,"policies":"site,web,search"`) +
+		strings.Repeat(line("192.0.2.3", ""), 5) // exempt
+	const policies = `
+{name: site, limits: [{rate: 2, per: 1h}], check: {key: [address]}}
+---
+{name: web, limits: [{rate: 1, per: 1h}], check: {key: [secret:X-Api-Key, address]}}
+---
+{name: search, limits: [{rate: 1, per: 1h}]}
+---
+{name: login, limits: [{rate: 1, per: 1h}]}
+---
+{name: new, limits: [{rate: 1, per: 1h}]}
+---
+{name: new-keys, limits: [{rate: 1, per: 1h}], check: {key: [secret:X-Api-Key]}}
+---
+{name: new-networks, limits: [{rate: 1, per: 1h}], check: {key: [network, secret:X-Api-Key]}}
+`
+	summary := func(r *Report) (lines []string) {
+		for _, p := range r.Policies {
+			lines = append(lines, fmt.Sprint(p.Name, " ", p.Keys, p.Top))
+		}
+		return lines
+	}
+	r := mustRun(t, policies, accesslog.Fields{}, log)
+	testutil.Equal(t, "requests and skipped lines", fmt.Sprint(r.Requests, r.Skipped), "7 5")
+	testutil.Equal(t, "the keys", strings.Join(summary(r), "\n"), `site 3 [{192.0.2.1 5 3}]
+web 3 [{ann 2 1}]
+search 1 []
+login 0 []
+new 3 [{192.0.2.1 5 4}]
+new-keys 2 [{ann 2 1}]
+new-networks 1 [{192.0.2.0/24 7 6}]`)
+	testutil.Contains(t, "the notes of web", fmt.Sprint(r.Policies[1].Notes), "Left out", "3 requests")
+
+	r = mustRun(t, policies, accesslog.Fields{Key: []string{"remote_addr"}}, log)
+	testutil.Equal(t, "with --key", summary(r)[1], "web 3 [{192.0.2.1 2 1}]")
+	r = mustRun(t, policies, accesslog.Fields{}, strings.ReplaceAll(log, `"edge"`, `"shop"`))
+	testutil.Equal(t, "another log", summary(r)[0], "site 4 [{192.0.2.3 6 4} {192.0.2.1 3 1}]")
+}
+
 // BenchmarkSimulate reads and replays 500,000 lines of 10,000 addresses, a little out of order.
 func BenchmarkSimulate(b *testing.B) {
 	const lines = 500_000

@@ -79,7 +79,7 @@ func share(part, whole int64) string { return fmt.Sprintf("%d (%s)", part, perce
 
 // percent never rounds to none or all.
 func percent(part, whole int64) string {
-	switch p := 100 * float64(part) / float64(whole); {
+	switch p := 100 * float64(part) / float64(max(1, whole)); {
 	case part == 0 || part == whole:
 		return fmt.Sprintf("%.0f%%", p)
 	case p < 0.1:
