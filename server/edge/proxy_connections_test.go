@@ -3,6 +3,7 @@ package edge_test
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/rlstore/rlstore/cluster-test/process"
@@ -81,20 +83,48 @@ func testNoPostGoesToAConnectionThatMayClose(t *testing.T, h home) {
 	}
 }
 
-func testPostsAloneEarnThePool(t *testing.T, h home) {
+// Like uvicorn after an exception in a background task, this application keeps idle connections open, but drops one
+// that has served /signup while the next request runs.
+func testAStrangersFailureCostsNoRequest(t *testing.T, h home) {
 	h.mustPut(t, "posts", "limits: [{rate: 1000000, per: 1s}]")
-	var connections sync.Map
-	var keptAlive atomic.Int64
-	p := startProxied(t, h.url, proxy.Config{Policies: []string{"posts"}}, func(w http.ResponseWriter, r *http.Request) {
-		io.Copy(io.Discard, r.Body)
-		_, isReused := connections.LoadOrStore(r.RemoteAddr, true)
-		if !isReused && !r.Close {
-			keptAlive.Add(1)
+	c := startRawApp(t, func(conn net.Conn, requests *bufio.Reader) {
+		for served := 0; ; served++ {
+			r, err := http.ReadRequest(requests)
+			if err != nil {
+				return
+			}
+			io.Copy(io.Discard, r.Body)
+			body := fmt.Sprint("earlier: ", served, ", last: ", r.Close)
+			fmt.Fprintf(conn, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
+			if r.URL.Path == "/signup" {
+				http.ReadRequest(requests)
+				return
+			}
 		}
-		fmt.Fprint(w, "reused: ", isReused)
 	})
-	p.await(t, "POST / order", "reused: true")
-	testutil.Between(t, "connections that were left idle", keptAlive.Load(), 2, 5) // a probe, and the pool's first
+	c.Policies = []string{"posts"}
+	p := startProxied(t, h.url, c, nil)
+	for _, request := range []string{"POST / order", "POST /", "PUT / x", "PATCH / x", "DELETE /", "GET / query"} {
+		p.want(t, "POST /signup ann", 200, "earlier: 0, last: true")
+		p.want(t, "GET /signup", 200)
+		p.want(t, request, 200, "earlier: 0, last: true")
+	}
+	p.await(t, "GET /", "earlier: 1, last: false")
+}
+
+// After an orderly close, one side would keep the port in TIME_WAIT.
+func testAPostsConnectionEndsWithAReset(t *testing.T, h home) {
+	ended := make(chan error, 1)
+	p := startProxied(t, h.url, startRawApp(t, func(conn net.Conn, requests *bufio.Reader) {
+		http.ReadRequest(requests)
+		io.WriteString(conn, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
+		_, err := requests.ReadByte()
+		ended <- err
+	}), nil)
+	p.want(t, "POST /", 200, "ok")
+	if err := <-ended; !errors.Is(err, syscall.ECONNRESET) {
+		t.Errorf("the connection ended with %v", err)
+	}
 }
 
 // Django under uWSGI sends a body after HEAD, and a streamed one may come late.

@@ -104,7 +104,8 @@ func TestTheReverseProxy(t *testing.T) {
 
 		"shares no connection's login":    testALoggedInConnectionIsNeverShared,
 		"loses no POST":                   testNoPostGoesToAConnectionThatMayClose,
-		"reuses connections for POSTs":    testPostsAloneEarnThePool,
+		"shares no POST's connection":     testAStrangersFailureCostsNoRequest,
+		"keeps no port after a POST":      testAPostsConnectionEndsWithAReset,
 		"ignores the body of a HEAD":      testTheBodyOfAHeadAnswersNoOtherRequest,
 		"sends a broken response's start": testABrokenResponseKeepsItsStatus,
 		"filters interim responses":       testInterimResponsesReachOnlyThoseWhoKnowThem,
@@ -183,7 +184,10 @@ func testTheApplicationsHeadersStay(t *testing.T, h home) {
 	got := p.send(t, "GET /").header
 	testutil.Contains(t, "RateLimit", fmt.Sprint(got.Values("RateLimit")), `"ours";r=8`, `"theirs";r=1`)
 	testutil.Equal(t, "X-RateLimit-Limit", fmt.Sprint(got.Values("X-RateLimit-Limit")), "[77]")
-	for _, name := range []string{"Content-Type", "Cache-Control", "X-Request-Id", "Access-Control-Allow-Origin"} {
+	for _, name := range []string{
+		"X-RateLimit-Remaining", "X-RateLimit-Reset",
+		"Content-Type", "Cache-Control", "X-Request-Id", "Access-Control-Allow-Origin",
+	} {
 		testutil.Equal(t, name, got.Get(name), "")
 	}
 }

@@ -55,6 +55,9 @@ func rewrite(pr *httputil.ProxyRequest) {
 	in, out := pr.In, pr.Out
 	out.URL.Scheme = "http"
 	out.URL.Host = "localhost" // the transport ignores it, unless the request has no Host
+	if x := exchangeOf(in); x.network == "tcp" {
+		out.URL.Host = x.address // as nginx would send it
+	}
 	out.URL.RawQuery = in.URL.RawQuery
 	path, _, _ := strings.Cut(in.RequestURI, "?")
 	if strings.HasPrefix(path, "/") && !strings.HasPrefix(path, "//") { // Opaque would turn the latter into a host
@@ -107,16 +110,17 @@ func (x *exchange) accept(res *http.Response) error {
 func (x *exchange) addHeaders(res *http.Response) {
 	h := x.w.Header()
 	h["Content-Type"] = nil // or net/http would guess a missing one
-	for name, values := range x.limits {
-		isList := !strings.HasPrefix(name, "X-RateLimit-") // a second number would break the application's clients
-		if isList || res.Header.Get(name) == "" {
-			h[name] = values
-		}
-	}
+	hasOwnLimit := false    // its clients would take our numbers for a part of it
 	for name, values := range res.Header {
+		hasOwnLimit = hasOwnLimit || strings.HasPrefix(name, "X-Ratelimit-")
 		if strings.HasPrefix(name, "X-Amz-Meta-") { // S3 clients keep the case of these names, and S3 sends lowercase
 			h[strings.ToLower(name)] = values
 			delete(res.Header, name)
+		}
+	}
+	for name, values := range x.limits {
+		if !hasOwnLimit || !strings.HasPrefix(name, "X-RateLimit-") {
+			h[name] = values
 		}
 	}
 	isEventStream := strings.HasPrefix(res.Header.Get("Content-Type"), "text/event-stream")

@@ -11,8 +11,8 @@ import (
 
 const (
 	dialTimeout = 5 * time.Second
-	// reuseWithin is shorter than any common application's idle timeout, such as Gunicorn's 2 s. If the application
-	// closed a connection first, a POST could get lost.
+	// reuseWithin is shorter than any common application's idle timeout, such as Gunicorn's 2 s, so that few requests
+	// have to be repeated.
 	reuseWithin  = time.Second
 	maxIdleConns = 1024
 	// earlyResponseTime bounds the time to forward a response after the application has stopped reading.
