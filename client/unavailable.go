@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -64,7 +65,7 @@ func (buffer *budgetBuffer) namesOf(item *batcher.Item) []localdecide.Budget {
 }
 
 // known returns the budgets of an item, with what the cluster has last said about them. If it has said nothing about a
-// policy, mayAssume lets the client's own settings give that a rule.
+// policy, or the policy can't have a rule, mayAssume lets the client's own settings give it one.
 func (c *Client) known(item *batcher.Item, mayAssume bool, buffer *budgetBuffer) []localdecide.Budget {
 	budgets := buffer.namesOf(item)
 	for i := range budgets {
@@ -77,8 +78,9 @@ func (c *Client) known(item *batcher.Item, mayAssume bool, buffer *budgetBuffer)
 		if isDeleted || mayHaveLostExemption(b) || hasSuspendedBan(b) {
 			b.Action = nil
 		}
-		if b.Set == nil && mayAssume {
-			b.Set = c.assumed(item.Kind, b.Policy)
+		lacksRule := b.Set == nil || item.PermitIsOptional && b.Set.HasOnlyPermits()
+		if lacksRule && mayAssume {
+			b.Set = cmp.Or(c.assumed(item.Kind, b.Policy), b.Set)
 		}
 	}
 	return budgets

@@ -292,6 +292,17 @@ func (s *LimitSet) HasBlockLimit() bool {
 	return n > 0 && api.IsStandIn(s.Limits[n-1].Name)
 }
 
+// HasPermits reports whether s has a concurrency limit.
+func (s *LimitSet) HasPermits() bool {
+	return slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.Algorithm.CountsPermits() })
+}
+
+// HasOnlyPermits reports whether s has nothing but concurrency limits, apart from a block.
+func (s *LimitSet) HasOnlyPermits() bool {
+	hasTokens := func(l Limit) bool { return !l.Algorithm.CountsPermits() && !api.IsStandIn(l.Name) }
+	return !slices.ContainsFunc(s.Limits, hasTokens)
+}
+
 // IsPoolLimit reports whether all keys share limit i.
 func (s *LimitSet) IsPoolLimit(i int) bool {
 	end := len(s.Limits)

@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/text/human"
 	"github.com/rlstore/rlstore/internal/util/clientip"
 	"github.com/rlstore/rlstore/server/edge/proxy"
 )
@@ -27,11 +29,6 @@ type Config struct {
 
 // Validate returns an error if an address or a name is invalid, or if strangers could use the edge's token.
 func (c *Config) Validate() error {
-	for _, name := range c.FailOpen {
-		if err := policy.CheckName(strings.TrimSpace(name)); err != nil {
-			return fmt.Errorf("--fail-open: %w", err)
-		}
-	}
 	for _, port := range []struct{ flag, addr string }{{"--http-addr", c.HTTPAddr}, {"--redis-addr", c.RedisAddr}} {
 		if port.addr == "" && port.flag == "--redis-addr" {
 			continue
@@ -46,5 +43,37 @@ func (c *Config) Validate() error {
 				port.flag, port.addr)
 		}
 	}
-	return c.Proxy.Validate(c.HTTPAddr, c.RedisAddr)
+	if err := c.Proxy.Validate(c.HTTPAddr, c.RedisAddr); err != nil {
+		return err
+	}
+	return checkFailOpen(c.openPolicies(), c.Proxy.PolicyNames())
+}
+
+func (c *Config) openPolicies() (names []string) {
+	for _, name := range c.FailOpen {
+		names = append(names, strings.TrimSpace(name))
+	}
+	return names
+}
+
+// checkFailOpen refuses the mistakes that would otherwise show only in an outage. A name that the proxy doesn't use may
+// be for the other ports, so it counts as misspelled only if one of the proxy's policies is missing.
+func checkFailOpen(open, proxied []string) error {
+	missing := slices.IndexFunc(proxied, func(name string) bool { return !slices.Contains(open, name) })
+	for _, name := range open {
+		if slices.Contains(proxied, name) {
+			continue
+		}
+		if _, err := human.Bool(name); err == nil && len(open) == 1 {
+			return fmt.Errorf("--fail-open: %q is a Boolean; list policies such as site,web, or omit the setting", name)
+		}
+		if err := policy.CheckName(name); err != nil {
+			return fmt.Errorf("--fail-open: %w", err)
+		}
+		if missing >= 0 {
+			return fmt.Errorf("--fail-open: the reverse proxy doesn't use %q, and its policy %q isn't listed; "+
+				"correct the name, or serve other callers from a separate edge", name, proxied[missing])
+		}
+	}
+	return nil
 }

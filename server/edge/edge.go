@@ -12,7 +12,6 @@ import (
 	"net/http"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -185,10 +184,10 @@ func (e *edge) serve(ctx context.Context) error {
 	}
 	d.recorder.ExportZeros()
 	e.tasks.Go(func() { poll.Every(e.tasks.Context(), retryAfter, d.policies.fetchMissing) })
-	for _, name := range e.FailOpen {
-		name = strings.TrimSpace(name)
+	for _, name := range e.openPolicies() {
 		d.home.AssumeOpen(name)
-		e.tasks.Go(func() { d.policies.follow(e.tasks.Context(), name, e.Logger) })
+		isProxied := slices.Contains(e.Proxy.PolicyNames(), name)
+		e.tasks.Go(func() { d.policies.follow(e.tasks.Context(), name, isProxied, e.Logger) })
 	}
 	listener, err := e.listen("http", e.HTTPAddr)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 
 // follow keeps the rule of a policy of --fail-open up to date, so that an outage finds it known even if nobody has used
 // it. The flag then stands in for the policy no longer than it must.
-func (ps *policies) follow(ctx context.Context, name string, log *slog.Logger) {
+func (ps *policies) follow(ctx context.Context, name string, isProxied bool, log *slog.Logger) {
 	err := ps.learn(ctx, name)
 	for breaker.IsOutage(err) && backoff.Sleep(ctx, retryAfter/2) == nil {
 		err = ps.learn(ctx, name)
@@ -21,14 +21,17 @@ func (ps *policies) follow(ctx context.Context, name string, log *slog.Logger) {
 	if err != nil && ctx.Err() == nil {
 		log.Warn("cannot look up a policy of --fail-open; check its name", "policy", name, "error", err)
 	}
-	for wasClosed := false; ctx.Err() == nil; _ = backoff.Sleep(ctx, refreshRulesEvery) {
+	for hasWarned := false; ctx.Err() == nil; _ = backoff.Sleep(ctx, refreshRulesEvery) {
 		known := adapter.RemoteOf(ps.home).KnownPolicy(name)
 		isClosed := known != nil && known.FallsBackTo(wire.FailClosed)
-		if isClosed && !wasClosed {
+		skipsPermits := isClosed && isProxied && known.HasOnlyPermits()
+		if skipsPermits {
+			adapter.RemoteOf(ps.home).AssumeOpen(name) // it may have been missing
+		} else if isClosed && !hasWarned {
 			log.Warn("--fail-open names a policy that fails closed, so a restart in an outage would allow all its "+
-				"takes; remove it from the flag, or give it on_unavailable: open", "policy", name)
+				"takes; remove it from the flag, or "+adviceFor(known), "policy", name)
 		}
-		wasClosed = isClosed
+		hasWarned = isClosed && !skipsPermits
 		if known != nil && !isClosed { // RefreshRules covers it
 			continue
 		}
@@ -39,6 +42,14 @@ func (ps *policies) follow(ctx context.Context, name string, log *slog.Logger) {
 			}
 		})
 	}
+}
+
+// adviceFor says how to make a closed policy fail open. A concurrency limit rules out on_unavailable.
+func adviceFor(set *wire.LimitSet) string {
+	if set.HasPermits() {
+		return "move its concurrency limits to a policy of their own, which only the reverse proxy can fail open"
+	}
+	return "give it on_unavailable: open"
 }
 
 // learn asks once for a policy's rule, and for its settings.

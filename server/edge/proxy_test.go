@@ -99,6 +99,8 @@ func TestTheReverseProxy(t *testing.T) {
 		"refunds by status":               testListedStatusesAreRefunded,
 		"bills no 502 of its own":         testOurOwn502IsNotBilled,
 		"bills no preflight":              testAPreflightSkipsBilledPolicies,
+		"limits a billed preflight":       testPreflightsObeyABilledPolicyForFree,
+		"follows edits for preflights":    testPreflightsFollowAnEditOfWhatIsBilled,
 		"bills no late answer":            testALateAnswerIsRefunded,
 		"counts and logs responses":       testResponsesAreCountedAndLogged,
 

@@ -21,6 +21,8 @@ type Item struct {
 	Refundable bool
 	EraseUsage bool // for the caller's use: a reset without it or KeepUsage is followed by an unblock
 	IsFallback bool // for the caller's use; see [api.ExplainRequest.Fallback]
+	// PermitIsOptional is for the caller's use: a policy with only concurrency limits may be assumed to fail open.
+	PermitIsOptional bool
 
 	Failure  *Failure         // set if the call has ended without a response for the item
 	LostOp   membucket.LostOp // for a soft take with [Failure.MaybeApplied]; see settle.go

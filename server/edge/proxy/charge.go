@@ -12,7 +12,8 @@ import (
 	"github.com/rlstore/rlstore/httpapi"
 	"github.com/rlstore/rlstore/internal/middleware"
 	"github.com/rlstore/rlstore/internal/pipeline/adapter"
-	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/pipeline/batcher"
+	"github.com/rlstore/rlstore/internal/pipeline/option"
 )
 
 // A charge is what one policy has decided about an exchange.
@@ -38,11 +39,8 @@ func (x *exchange) charge(p httpapi.CheckedPolicy) (httpapi.Charge, error) {
 	for _, name := range keyHeaders {
 		dropAliases(x.r.Header, name)
 	}
-	if isBarePreflight(x.r, keyHeaders) {
-		if p.IsBilled {
-			return httpapi.Charge{}, httpapi.ErrSkipPolicy
-		}
-		// It can't be free altogether, because many applications ignore the method.
+	isPreflight := isBarePreflight(x.r, keyHeaders)
+	if isPreflight { // it can't be free altogether, because many applications ignore the method
 		rule.Key = append(slices.Clip(rule.Key), api.KeyAddress)
 	}
 	key, isAnonymous, err := httpapi.KeyOf(x.r, rule)
@@ -50,7 +48,10 @@ func (x *exchange) charge(p httpapi.CheckedPolicy) (httpapi.Charge, error) {
 		return httpapi.Charge{}, err
 	}
 	ctx := context.WithoutCancel(x.r.Context()) // the check itself handles a hang-up
-	decided, err := x.ask(ctx, p.Name, key, isAnonymous)
+	decided, err := x.ask(ctx, p.Name, key, isAnonymous, isPreflight && p.IsBilled)
+	if err == httpapi.ErrSkipPolicy {
+		return httpapi.Charge{}, err
+	}
 	if err != nil {
 		problem := adapter.RemoteOf(x.store.Client).AsProblem(err)
 		x.store.Recorder.FailedWith(problem.Code)
@@ -82,9 +83,12 @@ func keyHeadersOf(rule api.Check) (names []string) {
 	return names
 }
 
+// permitIsOptional extends --fail-open to concurrency limits. The edge's other ports have to return a permit.
+var permitIsOptional = option.Func(func(item *batcher.Item) { item.PermitIsOptional = true })
+
 // ask takes a token, along with a permit if the key has a concurrency limit. The cached policy predicts that, unless it
-// has just changed or the key has an override.
-func (x *exchange) ask(ctx context.Context, policy, key string, isAnonymous bool) (*middleware.Charge, error) {
+// has just changed or the key has an override. If isFree is set, nobody is billed; see [exchange.waiveBill].
+func (x *exchange) ask(ctx context.Context, policy, key string, isAnonymous, isFree bool) (*middleware.Charge, error) {
 	request := middleware.Request{
 		Taker: x.store.Client, Policy: policy, Key: key, Cost: 1, Outage: &x.outage, OnError: x.reportError,
 	}
@@ -92,10 +96,14 @@ func (x *exchange) ask(ctx context.Context, policy, key string, isAnonymous bool
 		request.Options = []client.TakeOption{client.Anonymous()}
 		policy = api.Anonymous(policy)
 	}
-	if known := adapter.RemoteOf(x.store.Client).KnownPolicy(policy); known != nil {
-		hasPermits := func(l wire.Limit) bool { return l.Algorithm.CountsPermits() }
-		request.WantsPermit = slices.ContainsFunc(known.Limits, hasPermits)
+	known := adapter.RemoteOf(x.store.Client).KnownPolicy(policy)
+	request.WantsPermit = known != nil && known.HasPermits()
+	if isFree {
+		if err := x.waiveBill(ctx, &request, known); err != nil {
+			return nil, err
+		}
 	}
+	request.Options = append(request.Options, permitIsOptional)
 	c, err := request.Decide(ctx)
 	if errors.Is(err, client.ErrPermitRequired) && !request.WantsPermit {
 		request.WantsPermit = true

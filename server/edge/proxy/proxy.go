@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -46,6 +47,8 @@ type proxy struct {
 	open      atomic.Int64      // requests, including WebSockets
 	stopping  context.Context   // ends when the edge begins to stop
 	outage    middleware.Outage
+
+	explanations sync.Map // by policy, for preflights
 
 	metrics   metrics
 	accessLog io.Writer // may be nil

@@ -84,7 +84,8 @@ Here, --timeout is how long a take waits for the cluster, and its default is 2s.
 	f.StringVar(&cfg.RedisAddr, "redis-addr", "", "`address` for Redis clients (default: none)")
 	f.StringVar(&cfg.CertsDir, "certs-dir", "", "`directory` with tls.crt and tls.key, for --http-addr and --redis-addr")
 	f.StringVar(&cfg.CallerTokenFile, "caller-token-file", "", "`file` with the tokens that callers may send, one per line")
-	f.StringSliceVar(&cfg.FailOpen, "fail-open", nil, "`policies` to allow if the edge can't fetch them in an outage")
+	f.StringSliceVar(&cfg.FailOpen, "fail-open", nil,
+		"`policies` to allow in an outage if they aren't cached or, in the proxy, limit only concurrency")
 	f.BoolVar(&cfg.Insecure, "insecure", false, "allow other machines to connect without TLS or a token")
 	f.BoolVar(&onlyEndpoints, "only-endpoints", false, "connect only to --endpoints, for a cluster behind a gateway")
 	f.StringVar(&cfg.Proxy.Addr, "proxy-addr", "", "`address` of the reverse proxy: HOST:PORT or unix:PATH")
