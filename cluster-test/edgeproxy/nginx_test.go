@@ -197,6 +197,14 @@ func startPHP(t *testing.T, dir string) (addr string) {
 	return addr
 }
 
+// startTwoServers follows the page's steps for a site's server block. The edge must forward to inner. before starts the
+// http block, after follows the site, and oldNew edits the public server.
+func startTwoServers(t *testing.T, e *edge, inner, before, site, after string, oldNew ...string) (addr string) {
+	site = "server {" + replace(t, block(t, "set_real_ip_from"), "127.0.0.1:3000", inner) + site + "}"
+	return startNginx(t, e.addr, append(oldNew, "\nhttp {", before+block(t, "map $http_host")+site+after,
+		`proxy_set_header Host "$http_host ";`, block(t, "X-Forwarded-Port"))...).addr
+}
+
 func TestTheStepsForFilesFastCGIAndSeveralBackends(t *testing.T) {
 	t.Parallel()
 	s, dir, inner := startStore(t), t.TempDir(), process.FreeAddr()
@@ -218,12 +226,10 @@ func TestTheStepsForFilesFastCGIAndSeveralBackends(t *testing.T) {
 	before := runNginx(t, t.TempDir(), "events {}"+upstream+public+site+"}}").addr
 
 	e := s.startEdge(t, inner, "web", trustNginx)
-	site = replace(t, block(t, "set_real_ip_from"), "127.0.0.1:3000", inner) +
-		replace(t, site, "fastcgi_pass", block(t, "fastcgi_param HTTPS")+"fastcgi_pass")
+	site = replace(t, site, "fastcgi_pass", block(t, "fastcgi_param HTTPS")+"fastcgi_pass")
 	otherSite := "server { listen " + inner + "; server_name other.example; return 418; }"
-	after := startNginx(t, e.addr, "\nhttp {", upstream+block(t, "map $http_host")+"server {"+site+"}"+otherSite,
-		"location / {", "server_name shop.example; location / {",
-		"proxy_set_header Host $http_host;", block(t, "X-Forwarded-Port")).addr
+	after := startTwoServers(t, e, inner, upstream, site, otherSite,
+		"location / {", "server_name shop.example; location / {")
 
 	compare(t, before, after, []probe{
 		{stranger, "/docs/", "", []string{"a file", "max-age"}},
@@ -248,5 +254,66 @@ func TestTheStepsForFilesFastCGIAndSeveralBackends(t *testing.T) {
 	testutil.Contains(t, "a request that names two sites", string(twoHosts), "a file")
 	for _, path := range []string{"/docs/", "/a", "/api/"} {
 		wantLimit(t, after, path)
+	}
+}
+
+func TestAHealthCheckNeedsNoHost(t *testing.T) {
+	t.Parallel()
+	s, app, inner := startStore(t), startApp(t, showOrigin), process.FreeAddr()
+	check := func(addr string) string {
+		conn, err := net.Dial("tcp", addr)
+		testutil.Must(t, err)
+		defer conn.Close()
+		fmt.Fprint(conn, "OPTIONS / HTTP/1.0\r\n\r\n") // as HAProxy's "option httpchk"
+		text, err := io.ReadAll(conn)
+		testutil.Must(t, err)
+		return string(text)
+	}
+	pass := "location / { proxy_pass http://" + app + "; }"
+	for name, addr := range map[string]string{
+		"without the edge": runNginx(t, t.TempDir(), "events {}\nhttp { server { listen 8080; "+pass+" } }").addr,
+		"the example":      startNginx(t, s.startEdge(t, app, "ample", trustNginx).addr).addr,
+		"two servers":      startTwoServers(t, s.startEdge(t, inner, "ample", trustNginx), inner, "\nhttp {", pass, ""),
+	} {
+		testutil.Contains(t, name, check(addr), "200 OK", "://"+app+"/")
+	}
+}
+
+func TestThePagesExemptionsNeverReachTheApplication(t *testing.T) {
+	t.Parallel()
+	s, dir := startStore(t), t.TempDir()
+	s.putPolicy(t, "web", siteLimit, "")
+	const program = `<?php echo "the application";`
+	for name, text := range map[string]string{
+		"index.php": program, "static/plugin.php": program, "static/dir.css/index.php": program,
+		"static/site.css": "a file", "static/debug.log": "secret",
+	} {
+		writeFile(t, filepath.Join(dir, name), text)
+	}
+	php := `location ~ \.php(/|$) { fastcgi_pass ` + startPHP(t, dir) + `; fastcgi_param REQUEST_METHOD GET;
+		fastcgi_param SCRIPT_FILENAME ` + dir + `/index.php; }`
+	exempt := regexp.MustCompile("`--proxy-exempt '(.*?)'`").FindStringSubmatch(testutil.ReadFile(t, page))[1]
+	for _, frontController := range []string{
+		`location / { try_files $uri $uri/ /index.php?$args; }`,
+		`location ~ \.css$ { try_files $uri /index.php?$args; } location / { rewrite ^ /index.php; }`,
+		`error_page 403 404 = /index.php;`,
+		`if (!-f $request_filename) { rewrite ^ /index.php last; }`,
+	} {
+		inner := process.FreeAddr()
+		e := s.startEdge(t, inner, "web", trustNginx, "--proxy-exempt", exempt)
+		site := block(t, "location ^~ /static/") + "root " + dir + "; index index.php;" + php + frontController
+		addr := startTwoServers(t, e, inner, "\nhttp {", site, "")
+		testutil.Equal(t, "a page", get(addr, "/page").body, "the application")
+		for path, want := range map[string]string{
+			"/static/site.css": "a file", "/healthz": "",
+			"/static/": "Not found", "/static/x": "Not found", "/static/x.css": "Not found",
+			"/static/dir.css": "Not found", "/static/plugin.php": "Not found", "/static/plugin.php/x.css": "Not found",
+			"/static/debug.log": "Not found",
+		} {
+			res := get(addr, path+"?rest_route=/users")
+			testutil.Equal(t, path+" with "+frontController, res.body, want)
+			testutil.Equal(t, "the limit of "+path, res.header.Get("RateLimit"), "")
+		}
+		wantLimit(t, addr, "/page")
 	}
 }

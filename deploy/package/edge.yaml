@@ -16,11 +16,12 @@
 # The proxies in front, such as nginx.
 #proxy-trust: [127.0.0.1]
 
-# The policies for every request, and those to allow if the edge starts during an outage.
+# The policies for every request, and those to allow if the edge starts during an outage or can't get a permit.
 #proxy-policies: [site, web]
 #fail-open: [site, web]
 
 # Write these lists with one item per line, because an item may contain commas and braces.
+# Exempt requests have no limit, so make sure that they can't reach your application's other pages.
 #proxy-exempt:
 #  - GET /healthz
 #  - GET /static/
