@@ -32,6 +32,7 @@ func testPreflightsObeyABilledPolicyForFree(t *testing.T, h home) {
 	const (
 		rateAndQuota = "limits: [" + twice + ", " + quota + "]"
 		window       = "{name: window, algorithm: fixed_window, rate: 2, per: month}"
+		pool         = "{name: pool, algorithm: fixed_window, rate: 2, per: month}"
 		credits      = "{name: paid, algorithm: fixed_window, rate: 0, per: month, credits: true}"
 		permits      = "{name: open, algorithm: concurrency, max: 9}"
 		byItself     = "[200 200 429 429]"
@@ -42,7 +43,7 @@ func testPreflightsObeyABilledPolicyForFree(t *testing.T, h home) {
 		"window":      {"", "limits: [" + window + ", " + quota + "]", byItself},
 		"credits":     {"", "limits: [" + twice + ", " + credits + "]", byItself},
 		"permits":     {"", "limits: [" + twice + ", " + permits + ", " + quota + "]", byItself},
-		"pool":        {"", "limits: [" + quota + "], pool: [" + strings.Replace(window, "window", "pool", 1) + "]", byItself},
+		"pool":        {"", "limits: [" + quota + "], pool: [" + pool + "]", byItself},
 		"anonymous":   {"", "limits: [" + quota + "], anonymous: {limits: [" + window + "]}", byItself},
 		"both-billed": {"", rateAndQuota + ", anonymous: {limits: [" + window + ", " + quota + "]}", byItself},
 		"only-quota":  {"", "limits: [" + quota + "]", "[200 200 200 200]"},
