@@ -76,6 +76,7 @@ type sale struct {
 	tokens    int64    // that have not been returned
 	hasCosts  bool
 	receipt   string
+	goesAhead time.Time // after its wait
 
 	id      string // only for a reservation
 	expires time.Time
@@ -311,6 +312,7 @@ func (s *seller) noteDecision(sale *sale, d *api.Decision, problem *api.Problem,
 	}
 	// A sale that posted nothing is refunded, too. It has a receipt unless an action has decided it.
 	sale.receipt = d.Receipt
+	sale.goesAhead = s.now.Add(time.Duration(d.WaitMS) * time.Millisecond)
 	if slices.ContainsFunc(sale.tallies, isPosted) || sale.customers[0].isCounted() {
 		s.sales = append(s.sales, sale)
 	}
@@ -438,10 +440,12 @@ func (s *seller) refund() {
 		tokens = sale.tokens
 	}
 	s.note("refund %s %d of %d", sale.customers, tokens, sale.tokens)
+	// After a partial refund, a take still goes ahead, so only one whole refund frees its turn.
+	mayFreeTurn := sale.goesAhead.After(s.now) && tokens == sale.tokens
 	switch {
 	case sale.hasCosts:
 		send()
-	case s.variant.refundsInParts:
+	case s.variant.refundsInParts && !mayFreeTurn:
 		for rest := tokens; rest > 0; rest -= (rest + 2) / 3 {
 			send("cost", (rest+2)/3)
 		}
