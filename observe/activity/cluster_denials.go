@@ -26,16 +26,9 @@ type denialsPart struct {
 func (c *Cluster) Denials(ctx context.Context, filter api.DenialQuery, namespaces []string) api.DenialList {
 	q := query{Denials: &filter, Policy: filter.Policy, Namespaces: namespaces}
 	parts, silent := askAll[denialsPart](ctx, c, denialsTimeout, q)
-	var lists []api.DenialList
-	var off []string
-	for _, node := range slices.Sorted(maps.Keys(parts)) {
-		part := parts[node]
-		lists = append(lists, part.DenialList)
-		if part.Off {
-			off = append(off, node)
-		}
-	}
-	list := denials.Merge(filter.Limit, slices.Values(lists))
+	silent = c.completeRows(ctx, q, parts, silent)
+	off := slices.DeleteFunc(slices.Sorted(maps.Keys(parts)), func(node string) bool { return !parts[node].Off })
+	list := mergeDenials(filter.Limit, parts)
 	list.Missing = append(silent, off...)
 
 	addGap := func(format string, nodes []string) {
@@ -59,6 +52,55 @@ func (c *Cluster) Denials(ctx context.Context, filter api.DenialQuery, namespace
 			"Go clients and edges can deny takes of this policy from memory, and those denials are not recorded.")
 	}
 	return list
+}
+
+func mergeDenials(limit int, parts map[string]denialsPart) api.DenialList {
+	var lists []api.DenialList
+	for _, node := range slices.Sorted(maps.Keys(parts)) {
+		lists = append(lists, parts[node].DenialList)
+	}
+	return denials.Merge(limit, slices.Values(lists))
+}
+
+// maxRowParts bounds a node's records for the rows of one list, at about 300 bytes each.
+const maxRowParts = 10 * api.MaxDenials
+
+// completeRows replaces the denials in parts with all records of the keys that the merged list shows, because a node
+// with a full page may have cut its share of a row. It adds the nodes that no longer respond to silent.
+func (c *Cluster) completeRows(ctx context.Context, q query, parts map[string]denialsPart, silent []string) []string {
+	filter := *q.Denials
+	isFull := func(part denialsPart) bool { return len(part.Denials) >= filter.Limit }
+	if len(parts) < 2 || !slices.ContainsFunc(slices.Collect(maps.Values(parts)), isFull) {
+		return silent
+	}
+	q.Shown = &denials.Shown{Keys: map[string]bool{}}
+	for _, d := range mergeDenials(filter.Limit, parts).Denials {
+		q.Shown.Keys[d.Key] = true
+		if q.Shown.First.IsZero() || d.First.Before(q.Shown.First) {
+			q.Shown.First = d.First
+		}
+	}
+	filter.Limit = maxRowParts
+	q.Denials = &filter
+	timeout := denialsTimeout
+	if len(silent) > 0 { // don't wait that long for them twice
+		timeout = queryTimeout
+	}
+	answers, _ := askAll[denialsPart](ctx, c, timeout, q)
+	for _, node := range slices.Sorted(maps.Keys(parts)) {
+		answer, ok := answers[node]
+		if !ok {
+			silent = append(silent, node)
+			continue
+		}
+		part := parts[node]
+		part.Denials = answer.Denials
+		if isFull(answer) || slices.Contains(answer.Incomplete, denials.MayBeginEarlier) {
+			part.Incomplete = append(part.Incomplete, denials.MayBeginEarlier)
+		}
+		parts[node] = part
+	}
+	return silent
 }
 
 // removedSince returns the names of the removed nodes that may still have been members at the given time.
@@ -100,7 +142,7 @@ func (c *Cluster) localDenials(ctx context.Context, q query) (denialsPart, error
 	if log == nil {
 		return denialsPart{Off: true}, nil
 	}
-	list, err := log.Search(ctx, *q.Denials, q.matches)
-	list.Incomplete = log.Gaps(c.NodeID, *q.Denials)
+	list, err := log.Search(ctx, *q.Denials, q.Shown, q.matches)
+	list.Incomplete = append(log.Gaps(c.NodeID, *q.Denials), list.Incomplete...)
 	return denialsPart{DenialList: list, Removed: log.NoteRemoved(time.Now(), c.removedMembers())}, err
 }

@@ -12,7 +12,8 @@ func TestThisVersionAndTheLastReleaseUnderstandEachOther(t *testing.T) {
 	testutil.SharesJSON[query](t, `{"top": "denied",
 		"denials": {"Key": "k", "Policy": "api", "Since": `+at+`, "Until": `+at+`, "Limit": 10,
 			"IncludeRule": true},
-		"traffic": true, "policy": "api", "namespaces": ["shop"], "wants_latency": true}`)
+		"traffic": true, "policy": "api", "namespaces": ["shop"], "wants_latency": true,
+		"shown": {"keys": {"k": true}, "first": `+at+`}}`)
 	testutil.SharesJSON[TopPart](t, `{"one_in": 2, "floor": 3,
 		"keys": [{"policy": "api", "key": "k", "taken": 9, "denied": 4, "error_bound": 1, "unit": "tokens"}],
 		"callers": [{"token": "ci", "address": "10.0.0.1", "takes_per_second": 1.5, "denied": 4, "rejected": 5}],

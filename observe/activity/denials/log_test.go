@@ -2,6 +2,7 @@ package denials
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"log/slog"
 	"os"
@@ -24,7 +25,7 @@ func (l *Log) deny(after time.Duration, key string) {
 // wantCounts checks the counts of the records that a search finds.
 func wantCounts(t *testing.T, l *Log, q api.DenialQuery, want ...uint64) {
 	t.Helper()
-	list, err := l.Search(t.Context(), q, anyPolicy)
+	list, err := l.Search(t.Context(), q, nil, anyPolicy)
 	testutil.Must(t, err)
 	var got []uint64
 	for _, d := range list.Denials {
@@ -89,7 +90,7 @@ func TestAnonymousDenialsAreFoundUnderBothNames(t *testing.T) {
 	l.Add(noon, slices.Values([]*api.Denial{{Policy: "api", Key: "a"}, {Policy: "api:anonymous", Key: "b"}}))
 	testutil.Must(t, l.flush())
 	for name, want := range map[string]int{"api": 2, "api:anonymous": 1} {
-		list, err := l.Search(t.Context(), api.DenialQuery{Policy: name, Limit: 9},
+		list, err := l.Search(t.Context(), api.DenialQuery{Policy: name, Limit: 9}, nil,
 			func(policy string) bool { return policy == name })
 		testutil.Must(t, err)
 		testutil.Equal(t, "denials of "+name, len(list.Denials), want)
@@ -99,7 +100,7 @@ func TestAnonymousDenialsAreFoundUnderBothNames(t *testing.T) {
 func TestSearchFailsIfAFileIsUnreadable(t *testing.T) {
 	l := NewLog(t.TempDir(), 1<<20)
 	testutil.Must(t, os.Mkdir(l.path(file{}), 0o700))
-	if list, err := l.Search(t.Context(), api.DenialQuery{Limit: 9}, anyPolicy); err == nil {
+	if list, err := l.Search(t.Context(), api.DenialQuery{Limit: 9}, nil, anyPolicy); err == nil {
 		t.Errorf("got %+v, want an error", list)
 	}
 }
@@ -114,7 +115,7 @@ func TestDenialsLostInAFailedWriteCountAsUnrecorded(t *testing.T) {
 	}
 	testutil.Must(t, os.Remove(l.path(file{})))
 	for _, q := range []api.DenialQuery{{Until: noon}, {Since: noon.Add(time.Minute)}} {
-		if list, err := l.Search(t.Context(), q, anyPolicy); err != nil || list.Unrecorded != 2 {
+		if list, err := l.Search(t.Context(), q, nil, anyPolicy); err != nil || list.Unrecorded != 2 {
 			t.Errorf("%+v: got %+v, %v; want 2 unrecorded denials", q, list, err)
 		}
 	}
@@ -132,7 +133,7 @@ func TestAFloodStaysWithinTheSizeAndSaysWhatIsMissing(t *testing.T) {
 	for _, f := range l.listFiles() {
 		size += f.size
 	}
-	list, err := l.Search(t.Context(), api.DenialQuery{Key: "1", Limit: 100}, anyPolicy)
+	list, err := l.Search(t.Context(), api.DenialQuery{Key: "1", Limit: 100}, nil, anyPolicy)
 	testutil.Must(t, err)
 	if size > l.maxBytes {
 		t.Errorf("the files take %d bytes, want at most %d", size, l.maxBytes)
@@ -189,7 +190,7 @@ func TestOnlyANewSourceStartsARunAndOnlyIfTheQueryAsksForRules(t *testing.T) {
 		}
 	}
 	for includeRule, want := range map[bool]string{false: "5  0; ", true: "3 store 1; 1 remembered 2; 1  0; "} {
-		list, err := l.Search(t.Context(), api.DenialQuery{Limit: 9, IncludeRule: includeRule}, anyPolicy)
+		list, err := l.Search(t.Context(), api.DenialQuery{Limit: 9, IncludeRule: includeRule}, nil, anyPolicy)
 		testutil.Must(t, err)
 		var got string
 		for _, d := range list.Denials {
@@ -203,7 +204,7 @@ func TestAReportedDenialHasTheRuleOfTheOneThatItRepeats(t *testing.T) {
 	l := NewLog(t.TempDir(), 1<<20)
 	l.Add(noon, slices.Values([]*api.Denial{{Key: "k", Source: api.SourceStore, Limit: 2, PolicyRevision: 7}}))
 	l.AddRepeated(noon.Add(9*time.Second), &api.Denial{Key: "k", Source: api.SourceRemembered, Limit: 100}, 9)
-	list, err := l.Search(t.Context(), api.DenialQuery{Limit: 9, IncludeRule: true}, anyPolicy)
+	list, err := l.Search(t.Context(), api.DenialQuery{Limit: 9, IncludeRule: true}, nil, anyPolicy)
 	testutil.Must(t, err)
 	if d := list.Denials[0]; d.Source != api.SourceRemembered || d.Limit != 2 || d.PolicyRevision != 7 {
 		t.Errorf("got %+v, want a remembered denial with the limit 2 and the revision 7", d)
@@ -259,7 +260,7 @@ func TestANewLimitStartsANewRecord(t *testing.T) {
 		// A reported denial has the limit of a later take, so it belongs to the run that it repeats.
 		l.AddRepeated(noon.Add(9*time.Second), &api.Denial{Key: "k", Source: api.SourceRemembered, Limit: 100}, 4)
 		wantCounts(t, l, api.DenialQuery{Limit: 9}, 7, 2)
-		list, err := l.Search(t.Context(), api.DenialQuery{Limit: 9}, anyPolicy)
+		list, err := l.Search(t.Context(), api.DenialQuery{Limit: 9}, nil, anyPolicy)
 		testutil.Must(t, err)
 		testutil.Equal(t, "the records of two nodes", len(Merge(9, slices.Values([]api.DenialList{list, list})).Denials), 2)
 	}
@@ -272,5 +273,24 @@ func TestChangingLimitsCountAgainstTheBoundOnRecords(t *testing.T) {
 	}
 	if n := len(l.pending); n > maxRecords+1 {
 		t.Errorf("%d records are pending, want at most %d", n, maxRecords+1)
+	}
+}
+
+func TestASearchSaysIfItStopsWithinARun(t *testing.T) {
+	l := NewLog(t.TempDir(), 1<<30)
+	for number := range maxExtraFiles + 5 {
+		at := noon.Add(time.Duration(number) * flushEvery)
+		var text []byte
+		for _, key := range []string{"a", "b"} {
+			line, _ := json.Marshal(api.Denial{Policy: "api", Key: key, Count: 1, First: at, Last: at})
+			text = append(append(text, line...), '\n')
+		}
+		testutil.Must(t, os.WriteFile(l.path(file{number: number}), text, 0o600))
+	}
+	for key, isCut := range map[string]bool{"": true, "a": false} {
+		list, err := l.Search(t.Context(), api.DenialQuery{Key: key, Limit: 1}, nil, anyPolicy)
+		testutil.Must(t, err)
+		testutil.Equal(t, "a short count", list.Denials[0].Count < maxExtraFiles+5, isCut)
+		testutil.Equal(t, "a warning", slices.Contains(list.Incomplete, MayBeginEarlier), isCut)
 	}
 }

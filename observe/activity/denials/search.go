@@ -22,9 +22,19 @@ const (
 	maxExtraFiles = 64
 )
 
-// Search returns the newest records that match q and whose policy passes match.
+// MayBeginEarlier is the entry in [api.DenialList.Incomplete] for a search that has stopped within a run.
+const MayBeginEarlier = "Some rows may begin earlier and have a higher count; search for one key, or a shorter period."
+
+// Shown describes the rows of a merged list, so that each node can add the parts that its own page has left out.
+type Shown struct {
+	Keys  map[string]bool `json:"keys"`
+	First time.Time       `json:"first"` // of the earliest row
+}
+
+// Search returns the newest records that match q and whose policy passes match. Unless shown is nil, it returns only
+// the records of those keys.
 func (l *Log) Search(
-	ctx context.Context, q api.DenialQuery, match func(policy string) bool,
+	ctx context.Context, q api.DenialQuery, shown *Shown, match func(policy string) bool,
 ) (api.DenialList, error) {
 	var out api.DenialList
 	consider := func(d *api.Denial) {
@@ -33,7 +43,7 @@ func (l *Log) Search(
 		case !match(policy) && !match(d.Policy): // "api" includes "api:anonymous", but not the reverse
 		case d.Key == "":
 			out.Unrecorded += d.Count
-		case matchesKey(q, d.Key):
+		case matchesKey(q, d.Key) && (shown == nil || shown.Keys[d.Key]):
 			out.Denials = append(out.Denials, *d)
 		}
 	}
@@ -57,10 +67,20 @@ func (l *Log) Search(
 			break
 		}
 		out.Denials = newestRuns(out.Denials, q.Limit+1, q.IncludeRule)
-		if len(out.Denials) > q.Limit {
-			if extraFiles == maxExtraFiles || !slices.ContainsFunc(out.Denials, mayBeginEarlier) {
-				break
+		isFull := len(out.Denials) > q.Limit
+		isWithinRun := slices.ContainsFunc(out.Denials, mayBeginEarlier)
+		if isFull && !isWithinRun {
+			break
+		}
+		if extraFiles == maxExtraFiles {
+			if isWithinRun {
+				out.Incomplete = []string{MayBeginEarlier}
 			}
+			break
+		}
+		// A gap in this node's records doesn't end a shown row, because other nodes' denials may bridge it.
+		isPastShown := shown != nil && !oldest.IsZero() && oldest.Before(shown.First)
+		if isFull || isPastShown {
 			extraFiles++
 		}
 		text, err := os.ReadFile(l.path(f))
@@ -173,7 +193,11 @@ func Merge(limit int, parts iter.Seq[api.DenialList]) (out api.DenialList) {
 	for part := range parts {
 		out.Denials = append(out.Denials, part.Denials...)
 		out.Unrecorded += part.Unrecorded
-		out.Incomplete = append(out.Incomplete, part.Incomplete...)
+		for _, gap := range part.Incomplete {
+			if !slices.Contains(out.Incomplete, gap) {
+				out.Incomplete = append(out.Incomplete, gap)
+			}
+		}
 		if part.DeletedBefore.After(out.DeletedBefore) {
 			out.DeletedBefore = part.DeletedBefore
 		}
