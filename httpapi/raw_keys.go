@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -39,22 +40,28 @@ func newKeyFinder(r *request) (*keyFinder, context.CancelFunc) {
 }
 
 // refusal returns why a write for one key must be refused, or nil. A removal passes if there is something to remove.
-func (f *keyFinder) refusal(p *catalogfsm.Policy, key string, isRemoval bool) *hazards.Hazard {
+// Otherwise, a raw key passes only if it has a record and its hash has none, as when an application takes under
+// account names. If the key's own lookup fails, such a write is refused, and err says why.
+func (f *keyFinder) refusal(p *catalogfsm.Policy, key string, isRemoval bool) (_ *hazards.Hazard, err error) {
 	target := api.Override{Key: key}
 	if key == "" || overrides.NamesAddresses(&target) || overrides.IsShared(target) {
-		return nil
+		return nil, nil
 	}
 	isRaw, hash := hazards.IsRawKey(p.Doc.Check, key), f.knownHash(p, key)
-	if !isRaw && hash == "" {
-		return nil
-	}
-	if isRemoval || !isRaw {
+	var passes bool
+	switch {
+	case !isRaw && hash == "":
+		passes = true
+	case isRemoval || !isRaw:
 		found, err := f.hasRecord(p, key, true)
-		if found || err != nil || isRemoval && f.hasGrants(p, key) {
-			return nil
-		}
+		passes = found || err != nil || isRemoval && f.hasGrants(p, key)
+	case hash == "":
+		passes, err = f.hasRecord(p, key, true)
 	}
-	return new(hazards.RawKey(&p.Doc, key, hash))
+	if passes {
+		return nil, nil
+	}
+	return new(hazards.RawKey(&p.Doc, key, hash)), err
 }
 
 // knownHash returns the hash of key if that has a record, and otherwise "".
@@ -122,9 +129,10 @@ func asInvalid(h *hazards.Hazard) *api.Problem {
 	return api.NewProblem(api.InvalidRequest, "%s", h.Text)
 }
 
-// refusedOps returns the problems of a batch's resets, unblocks and changes of credits.
+// refusedOps returns the problems of a batch's resets, unblocks, pauses and changes of credits.
 func (h *Handler) refusedOps(r *request, b *wire.Batch) limiter.Refusals {
-	if h.Catalog == nil || !b.HasAny(isKeyEdit) || !r.HasRole(api.RoleWrite) || h.awaitCatalog(r) != nil {
+	mayEdit := func(kind wire.Kind) bool { return limiter.IsKeyEdit(kind) && r.HasRole(kind.Traits().Role) }
+	if h.Catalog == nil || !b.HasAny(mayEdit) || h.awaitCatalog(r) != nil {
 		return nil // the entry point says what is wrong
 	}
 	f, cancel := newKeyFinder(r)
@@ -132,25 +140,31 @@ func (h *Handler) refusedOps(r *request, b *wire.Batch) limiter.Refusals {
 	f.asksHere = b.Session.Seq != 0 // the batch may also have takes, which must not wait for other nodes
 	refused := limiter.Refusals{}
 	for _, op := range b.All() {
-		if !isKeyEdit(op.Kind) {
+		if !mayEdit(op.Kind) {
 			continue
 		}
-		name := b.Policies[op.PolicyIndex].Name
-		p := h.Catalog.CatalogView().Policy(name)
-		if p == nil || r.AdmitPolicy(name) != nil {
+		edit := limiter.KeyEditOf(b, &op)
+		p := h.Catalog.CatalogView().Policy(edit.Policy)
+		if p == nil || r.AdmitPolicy(edit.Policy) != nil {
 			continue
 		}
-		edit := limiter.KeyEdit{Policy: name, Key: op.Key, AddsCredits: op.Kind == wire.AddCredits}
 		if _, isKnown := refused[edit]; isKnown { // a reset comes with an unblock
 			continue
 		}
-		refused[edit] = nil
-		if hazard := f.refusal(p, op.Key, !edit.AddsCredits); hazard != nil {
+		switch hazard, err := f.refusal(p, op.Key, edit.IsRemoval); {
+		case hazard == nil:
+			refused[edit] = nil
+		case err != nil && api.AsProblem(err).Status >= http.StatusInternalServerError:
+			refused[edit] = errUnchecked // the hazard's advice could strand a payment
+		default:
 			refused[edit] = asInvalid(hazard)
 		}
 	}
 	return refused
 }
+
+var errUnchecked = api.NewProblem(api.NoLeader, "the policy hashes its keys, and the key's shard didn't respond in "+
+	"time to show whether this key is in use without its hash; try again")
 
 // refusedRows returns the rows of an import that have raw keys. A row that only lowers a count is a removal.
 func (h *Handler) refusedRows(r *request, set *policy.Set, rows []api.UsageRow) (errs []api.UsageRowError) {
@@ -170,7 +184,7 @@ func (h *Handler) refusedRows(r *request, set *policy.Set, rows []api.UsageRow) 
 				hazard = new(hazards.RawKey(&p.Doc, row.Key, ""))
 			}
 		case isSingleKey: // in a file, 0 always passes, so that an interrupted import can be repeated
-			hazard = f.refusal(p, row.Key, row.Used == 0)
+			hazard, _ = f.refusal(p, row.Key, row.Used == 0)
 		}
 		if hazard != nil {
 			hazard.Text = strings.TrimSuffix(hazard.Text, hazards.SecretFlag)
@@ -193,10 +207,10 @@ func (h *Handler) refusedOverride(r *request, e editRequest, put []api.Override,
 	var hazard *hazards.Hazard
 	switch {
 	case len(removed) == 1:
-		hazard = f.refusal(p, removed[0].Key, true)
+		hazard, _ = f.refusal(p, removed[0].Key, true)
 	case put[0].FromFile: // 'policy diff' must be able to predict every refusal
 	case !hazards.IsRawKey(p.Doc.Check, put[0].Key): // package hazards has that case
-		hazard = f.refusal(p, put[0].Key, false)
+		hazard, _ = f.refusal(p, put[0].Key, false)
 	}
 	if hazard == nil {
 		return nil

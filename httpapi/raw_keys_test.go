@@ -35,6 +35,8 @@ func keyEdit(path, key, fields string) string {
 func takeFor(key string) string { return keyEdit("take", key, "") }
 func banOf(key string) string   { return fmt.Sprintf(`PUT /overrides {"key":%q,"action":"ban"}`, key) }
 
+func pauseOf(key string) string { return keyEdit("pause", key, `,"duration":"1h"`) }
+
 func grantTo(key string, amount int) string {
 	return keyEdit("credits", key, fmt.Sprintf(`,"id":"g%d","amount":%[1]d`, amount))
 }
@@ -47,6 +49,7 @@ func writesFor(key string) []string {
 	return []string{
 		keyEdit("reset", key, ""), keyEdit("unblock", key, ""), "DELETE /overrides?action=ban&key=" + key + " ",
 		importOf(key, 0), importOf(key, 3), grantTo(key, 5), keyEdit("credits/void", key, `,"id":"g5"`), banOf(key),
+		pauseOf(key),
 	}
 }
 
@@ -139,9 +142,19 @@ func TestWhatIsStoredUnderARawKeyCanBeRemoved(t *testing.T) {
 		keyEdit("pause", "e", `,"duration":"1h"`))
 	wantResponse(t, node.edit(paidPolicy(`"secret:K"`), "?force=true"), 200)
 	wantResponse(t, node.edit(importOf("d", 6), ""), 200, "use its hash")
-	wantProblem(t, node.edit(grantTo("c", 6), ""), api.InvalidRequest, "--secret")
 	node.mustEdit(keyEdit("reset", "a", `,"keep_usage":false`), "DELETE /overrides?action=ban&key=b ", void, void,
 		importOf("d", 2), importOf("d", 0), keyEdit("unblock", "e", ""))
+}
+
+func TestAKeyInUseGetsCreditsAndPausesUntilItsHashHasARecord(t *testing.T) {
+	for _, hash := range []string{keyhash.Of("acme"), keyhash.OfBearer("acme")} {
+		node := newTestNode(t)
+		node.mustEdit(paidPolicy(`"secret:K","address"`), takeFor("acme"), grantTo("acme", 5), pauseOf("acme"))
+		node.mustEdit(takeFor(hash))
+		for _, write := range []string{grantTo("acme", 6), pauseOf("acme")} {
+			wantProblem(t, node.edit(write, ""), api.InvalidRequest, hash)
+		}
+	}
 }
 
 func TestAVoidedGrantDoesNotAdmitARawKey(t *testing.T) {
@@ -240,11 +253,22 @@ func (unreadable) StalePeek(ctx context.Context, _ uint32, _ wire.Op, _ *policy.
 	return nil, 0, api.NewProblem(api.NoLeader, "the shard has no leader")
 }
 
-func TestABanProceedsIfTheShardCannotSayWhetherItsKeyIsRaw(t *testing.T) {
-	node := newTestNode(t, func(c *Config) {
+func newUnreadableNode(t *testing.T) *testNode {
+	return newTestNode(t, func(c *Config) {
 		node := c.Catalog.(*testNode)
 		c.Limiter = limiter.New(limiter.Config{Catalog: node, Shards: unreadable{node}, Logger: c.Logger})
 		t.Cleanup(c.Limiter.Close)
 	})
-	node.mustEdit(paidPolicy(""), takeFor(keyhash.Of(rawKey)), banOf(rawKey))
+}
+
+func TestABanProceedsIfTheShardCannotSayWhetherItsKeyIsRaw(t *testing.T) {
+	newUnreadableNode(t).mustEdit(paidPolicy(""), takeFor(keyhash.Of(rawKey)), banOf(rawKey), pauseOf("jobs"))
+}
+
+func TestCreditsAreNotSentToTheHashIfTheShardCannotSayWhetherTheirKeyIsInUse(t *testing.T) {
+	node := newUnreadableNode(t)
+	node.mustEdit(paidPolicy(`"secret:K"`), takeFor("acme"))
+	r := node.edit(grantTo("acme", 5), "")
+	wantProblem(t, r, api.NoLeader, "try again")
+	wantWithout(t, r, keyhash.Of("acme"))
 }

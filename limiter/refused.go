@@ -10,7 +10,17 @@ import (
 // KeyEdit identifies the administrative operations on one key.
 type KeyEdit struct {
 	Policy, Key string
-	AddsCredits bool // the others remove something
+	IsRemoval   bool // the others add credits or a pause
+}
+
+// IsKeyEdit reports whether operations of a kind can be in [Refusals].
+func IsKeyEdit(kind wire.Kind) bool {
+	return kind.Traits().Audit == wire.AuditEach || kind == wire.Pause
+}
+
+// KeyEditOf returns what identifies an operation of b.
+func KeyEditOf(b *wire.Batch, op *wire.Op) KeyEdit {
+	return KeyEdit{b.Policies[op.PolicyIndex].Name, op.Key, op.Kind != wire.AddCredits && op.Kind != wire.Pause}
 }
 
 // Refusals has the problems of operations that a front end has refused because their keys must not reach a log.
@@ -18,10 +28,10 @@ type Refusals map[KeyEdit]*api.Problem
 
 // Of returns the problem of an operation in b, or nil.
 func (r Refusals) Of(b *wire.Batch, op *wire.Op) *api.Problem {
-	if r == nil || op.Kind.Traits().Audit != wire.AuditEach {
+	if r == nil || !IsKeyEdit(op.Kind) {
 		return nil
 	}
-	return r[KeyEdit{b.Policies[op.PolicyIndex].Name, op.Key, op.Kind == wire.AddCredits}]
+	return r[KeyEditOf(b, op)]
 }
 
 // refuse fails the ith request. A refusal depends on what is stored, so it may differ between the attempts of a
