@@ -226,6 +226,6 @@ func TestAFileOfOverridesMayBeAList(t *testing.T) {
 }
 
 func parseOverrides(file []byte) (list []api.Override, errs []api.FieldError) {
-	errs = OverridesOf(nil).ParseEach(file, func(o api.Override) { list = append(list, o) })
+	errs = WriteParser{}.ParseEach(file, func(o api.Override) { list = append(list, o) })
 	return list, errs
 }

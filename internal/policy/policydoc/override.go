@@ -1,8 +1,10 @@
 package policydoc
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,7 +24,8 @@ const (
 )
 
 // overrideFields are the fields that a document may have. Those after then are ignored, because responses or older
-// clients have them. expires_in_ms is rejected instead: ignoring it would make a temporary override permanent.
+// clients have them; for files, see [checker.readEntry]. expires_in_ms is rejected instead: ignoring it would
+// make a temporary override permanent.
 var overrideFields = []string{
 	"key", "network", "limits", "plan", "starts_on", "from_file", "action", "reason", "ttl", "until", "then", "merge",
 	"expires_in_ms", "author", "at", "revision", "replaced", "dropped", "kind",
@@ -77,10 +80,14 @@ func (p WriteParser) Parse(doc []byte) (api.Override, []api.FieldError) {
 
 // ParseEach reads a file of overrides of one policy, in a list or separated by "---", and passes each to visit. If it
 // returns errors, the caller must discard them all.
-func (of OverridesOf) ParseEach(file []byte, visit func(api.Override)) []api.FieldError {
-	c := checker{acceptsLists: true, policy: of}
+func (p WriteParser) ParseEach(file []byte, visit func(api.Override)) []api.FieldError {
+	c := checker{acceptsLists: true, policy: p.Policy}
 	c.readFile(file, "key", func(n *yaml.Node) string {
-		o := c.readOverride(n)
+		c.explain = nil // each lookup is a request, so only the rows of a listing get one
+		if findField(n, "revision") != nil && len(c.errs) < maxErrors {
+			c.explain = p.Explain
+		}
+		o := c.readEntry(n)
 		if n.Kind == yaml.ScalarNode && n.ShortTag() == "!!str" { // that is how YAML reads a table
 			c.advise(`. If this is CSV, drop its header and write each row as: - {key: "acme", plan: pro}`)
 		}
@@ -158,6 +165,56 @@ func (c *checker) readOverride(n *yaml.Node) (o api.Override) {
 		c.errorf(v, "expires_in_ms", "only the server sets this field; use ttl, such as 720h")
 	}
 	return o
+}
+
+// readEntry reads an override in a file. A file may be a listing of another policy, so it rejects the fields that a
+// request ignores, unless the target has what they say.
+func (c *checker) readEntry(n *yaml.Node) api.Override {
+	before := len(c.errs)
+	o := c.readOverride(n)
+	if len(c.errs) > before {
+		return o
+	}
+	reject := func(name string, isLost bool, text string) {
+		if field := findField(n, name); field != nil && isLost {
+			c.errorf(field, name, "%s", text)
+		}
+	}
+	for _, name := range []string{"author", "at", "replaced", "dropped"} {
+		reject(name, findField(n, "revision") == nil, "only the server sets this field; remove it")
+	}
+	if cmp.Or(findField(n, "revision"), findField(n, "kind"), findField(n, "then")) == nil {
+		return o
+	}
+	var fields map[string]any
+	var listed, stored api.Override
+	_ = n.Decode(&fields) // readOverride has checked n
+	text, _ := json.Marshal(map[string]any{"then": fields["then"], "starts_on": fields["starts_on"]})
+	_ = json.Unmarshal(text, &listed) // only a listing's values matter
+	hasStack, hasDay := listed.Then != nil && listed.Then.Revision != 0, listed.StartsOn != 0 && o.Plan == ""
+	if hasStack || hasDay {
+		if top := c.explanationOf(o.ID()).Override; top != nil && top.ID() == o.ID() {
+			stored = *top
+		}
+	}
+	reject("then", hasStack && !hasLayers(&stored, listed.Then), "an entry sets one layer, so those beneath it "+
+		"would be lost; set them first, from the bottom up, with 'rlstore policy override set'")
+	reject("starts_on", hasDay && listed.StartsOn != stored.StartsOn, "only a plan sets the billing day; set it first")
+	reject("kind", fields["kind"] != policy.KindOf(&o), "the other fields make this kind "+policy.KindOf(&o)+
+		"; correct them, or remove this field")
+	return o
+}
+
+// hasLayers reports whether a stack has each layer of another.
+func hasLayers(stack, wanted *api.Override) bool {
+	for ; stack != nil && wanted != nil; stack = stack.Then {
+		hasSameLimits := slices.Equal(api.PlainLimits(stack.Limits), api.PlainLimits(wanted.Limits))
+		isAlike := stack.Plan == wanted.Plan && stack.Action == wanted.Action && stack.StartsOn == wanted.StartsOn
+		if hasSameLimits && isAlike && (stack.ExpiresInMS > 0) == (wanted.ExpiresInMS > 0) {
+			wanted = wanted.Then
+		}
+	}
+	return wanted == nil
 }
 
 // storedSuccessor returns the plan that follows o, if o was read from the top of its stack, or nil. Without its

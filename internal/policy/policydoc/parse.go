@@ -23,7 +23,7 @@ const (
 	year = 366 * day
 )
 
-// MaxFileBytes is the size of the largest file that [ParseAll] and [OverridesOf.ParseEach] accept.
+// MaxFileBytes is the size of the largest file that [ParseAll] and [WriteParser.ParseEach] accept.
 const MaxFileBytes = maxFileBytes
 
 var (

@@ -58,7 +58,7 @@ func (c *checker) appendPermanent(d *Doc, n *yaml.Node, offset int, lines map[ap
 	for i, item := range n.Content {
 		before := len(c.errs)
 		if c.checkPermanent(item) {
-			d.Overrides = append(d.Overrides, c.readOverride(item))
+			d.Overrides = append(d.Overrides, c.readEntry(item))
 		}
 		if len(c.errs) == before {
 			o := &d.Overrides[len(d.Overrides)-1]

@@ -83,3 +83,23 @@ func ZoneRules(name string, now time.Time) ([]api.ZoneShift, error) {
 	}
 	return rules, nil
 }
+
+// HasOutdatedZone reports whether a stored policy's rules differ from this program's time zone data within a year from
+// now. Comparing the lists would also report every policy that was saved in an earlier year.
+func HasOutdatedZone(p *api.Policy, now time.Time) bool {
+	loc, err := loadLocation(p.TimeZone)
+	if err != nil {
+		return false
+	}
+	rules := p.ZoneRules
+	var stored int64
+	for t, end := now, now.AddDate(1, 0, 0); t.Before(end); t = t.Add(time.Hour) {
+		for ; len(rules) > 0 && rules[0][0] <= t.Unix(); rules = rules[1:] {
+			stored = rules[0][1]
+		}
+		if _, offset := t.In(loc).Zone(); int64(offset) != stored {
+			return true
+		}
+	}
+	return false
+}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
 	"github.com/rlstore/rlstore/internal/policy/describe"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
+	"github.com/rlstore/rlstore/internal/policy/policydoc"
 )
 
 type diffOptions struct {
@@ -107,6 +109,7 @@ func runDiff(ctx context.Context, a *cli.App, o *diffOptions) error {
 		}
 	})
 	result.writeStrays(a.Stderr)
+	p.warnAboutZones(a.Stderr)
 	if refusal != nil {
 		return refusal
 	}
@@ -114,6 +117,17 @@ func runDiff(ctx context.Context, a *cli.App, o *diffOptions) error {
 		err = cmp.Or(err, cli.ErrReported)
 	}
 	return err
+}
+
+// warnAboutZones names the policies with outdated time zone rules. They don't count as differences, because apply
+// stores the node's rules, and this machine's may be older or newer.
+func (p *plan) warnAboutZones(w io.Writer) {
+	for i, d := range p.docs {
+		if old := &p.before[i]; old.TimeZone == d.Policy.TimeZone && policydoc.HasOutdatedZone(old, time.Now()) {
+			fmt.Fprintf(w, "warning: policy %s: the stored rules of time zone %s differ from this machine's, so "+
+				"windows may start at the wrong time; apply stores the node's current rules\n", old.Name, old.TimeZone)
+		}
+	}
 }
 
 func (p *plan) diffs() (diffs []policyDiff) {

@@ -42,8 +42,10 @@ func hasUnknownOwner(o *api.Override) bool {
 
 // exportedLayer returns the layer of a stack that a saved file lists, or nil. A deny that no file has set is usually a
 // suspension, and a contract ends with the plan beneath it. The file would bring both back after they have ended.
+// A second contract is a list from before format 11, which takes the plan's place, and which an entry would replace.
 func exportedLayer(stack *api.Override) *api.Override {
-	hasPlan := overrides.Find(stack, api.KindPlan) != nil
+	contract := overrides.Find(stack, api.KindContract)
+	hasPlan := contract != nil && overrides.Find(contract.Then, api.KindContract, api.KindPlan) != nil
 	isAdoptable := func(o *api.Override) bool {
 		return hasUnknownOwner(o) && o.Action != api.ActionDeny && (o.Limits == nil || !hasPlan)
 	}

@@ -70,6 +70,7 @@ for the pattern '{acme}*', which covers all of that customer's keys, including f
 
 With -f, overrides are read from a YAML file with the fields key or network, limits or action
 or plan, starts_on, reason, ttl or until, and then. Separate multiple overrides with "---".
+A row of 'override list -o json' is refused unless its key already has the row's lower layers.
 With -f and --action, the file is a block list with one address or network per line, in a table
 column or in JSON. Comments start with # or ;. An IPv6 address in the list bans its whole /64.
 
@@ -121,12 +122,12 @@ func (o *overrideSetOptions) overrides(a *cli.App, args []string,
 		return nil, cli.Usagef("-f can't be combined with KEY, --network, --limit, --ttl or --until; put them in the file")
 	}
 	if o.action != "" {
-		return packed(o.fromNetworks(a, parser.Policy))
+		return packed(o.fromNetworks(a, parser))
 	}
-	return o.fromFiles(a, parser.Policy)
+	return o.fromFiles(a, parser)
 }
 
-func (o *overrideSetOptions) fromFiles(a *cli.App, parser policydoc.OverridesOf) (*packedList, error) {
+func (o *overrideSetOptions) fromFiles(a *cli.App, parser policydoc.WriteParser) (*packedList, error) {
 	all := new(packedList)
 	var earlier []rowIndex // for each file
 	for _, file := range o.files {
@@ -164,7 +165,7 @@ func (o *overrideSetOptions) fromFiles(a *cli.App, parser policydoc.OverridesOf)
 var errFileHasErrors = errors.New("nothing was changed, because the file has errors")
 
 // fromNetworks gives each network of a list the override that the flags describe.
-func (o *overrideSetOptions) fromNetworks(a *cli.App, parser policydoc.OverridesOf) ([]api.Override, error) {
+func (o *overrideSetOptions) fromNetworks(a *cli.App, parser policydoc.WriteParser) ([]api.Override, error) {
 	networks, _, err := readNetworks(a, o.files, o.action, func(text []byte) (bool, error) {
 		if parser.ParseEach(text, func(api.Override) {}) == nil {
 			return false, cli.Usagef("-f can't be combined with --action for a file of overrides; put it in the file")
@@ -175,7 +176,7 @@ func (o *overrideSetOptions) fromNetworks(a *cli.App, parser policydoc.Overrides
 		return nil, err
 	}
 	o.network = networks[0]
-	list, err := o.fromFlags(nil, policydoc.WriteParser{Policy: parser})
+	list, err := o.fromFlags(nil, policydoc.WriteParser{Policy: parser.Policy})
 	if err != nil {
 		return nil, err
 	}

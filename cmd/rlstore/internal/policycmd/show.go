@@ -18,6 +18,8 @@ import (
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policy/describe"
+	"github.com/rlstore/rlstore/internal/policy/policydoc"
+	"github.com/rlstore/rlstore/internal/policy/warnings"
 	"github.com/rlstore/rlstore/internal/util/safetext"
 )
 
@@ -82,13 +84,7 @@ func newGet(a *cli.App) *cobra.Command {
 			}
 			var list packedList
 			if withOverrides {
-				err = eachListable(ctx, c, p.Name, func(o *api.Override) {
-					if layer := exportedLayer(o); layer != nil {
-						alone := *layer
-						alone.Then = nil
-						list.add(alone)
-					}
-				})
+				list, err = exportOverrides(ctx, c, &p)
 			}
 			if err != nil {
 				return err
@@ -99,6 +95,31 @@ func newGet(a *cli.App) *cobra.Command {
 	cmd.Flags().BoolVar(&withOverrides, "overrides", false,
 		"also list each key's override from a file, or else its permanent allow, or its contract if it has no plan")
 	return cmd
+}
+
+// exportOverrides returns the entries of a saved file.
+func exportOverrides(ctx context.Context, c *client.Client, p *api.Policy) (list packedList, _ error) {
+	var explainErr error
+	err := eachListable(ctx, c, p.Name, func(o *api.Override) {
+		layer := exportedLayer(o)
+		if layer == nil || explainErr != nil {
+			return
+		}
+		// A list from before format 11 can omit limits, which it would regain as a file's contract. In a listing, the
+		// two look alike.
+		part := policydoc.PartsFor(p, o.ID())[0]
+		omitsLimits := func(limits []api.Limit) bool { return len(warnings.MissingLimits(part.Limits, limits)) > 0 }
+		if !layer.FromFile && layer.Limits != nil && policy.IsList(layer.Limits) && omitsLimits(layer.Limits) {
+			var x api.Explanation
+			if x, explainErr = c.Explain(ctx, part.Name, cmp.Or(o.Key, o.Network), 1); omitsLimits(x.Terms) {
+				return
+			}
+		}
+		alone := *layer
+		alone.Then = nil
+		list.add(alone)
+	})
+	return list, cmp.Or(err, explainErr)
 }
 
 // policyFile is a policy as a file has it.
