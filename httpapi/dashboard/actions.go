@@ -14,8 +14,7 @@ func changeKey(req *pageRequest) (any, error) {
 	anonymous := req.FormValue("anonymous") == "true"
 	target := api.KeyRequest{Policy: name, Key: key, Anonymous: anonymous}
 	if err := checkFormNumbers(req); err != nil {
-		req.reject(err)
-		return keyPage(req)
+		return req.showAgain(err, keyPage)
 	}
 	var err error
 	var replaced []api.Override
@@ -39,8 +38,7 @@ func changeKey(req *pageRequest) (any, error) {
 		action, replaced, err = changeOverrides(req, name, key)
 	}
 	if err != nil {
-		req.reject(err)
-		return keyPage(req)
+		return req.showAgain(err, keyPage)
 	}
 	query := url.Values{"key": {key}, "policy": {name}}
 	if bill != nil {
@@ -58,13 +56,11 @@ func changeCustomer(req *pageRequest) (any, error) {
 		return nil, err
 	}
 	if err := checkFormNumbers(req); err != nil {
-		req.reject(err)
-		return customerPage(req)
+		return req.showAgain(err, customerPage)
 	}
 	done, replaced, err := changeOverrides(req, name, pattern)
 	if err != nil {
-		req.reject(err)
-		return customerPage(req)
+		return req.showAgain(err, customerPage)
 	}
 	return afterChange("/ui/customer", url.Values{"tag": {tag}, "policy": {name}}, done, replaced), nil
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// question is a refusal from [checkIntent]. Confirming it sends force=dashboard, which the API never sees.
+// question is a refusal by the dashboard itself. Confirming it sends force=dashboard, which the API never sees.
 type question struct{ error }
 
 func (q question) Unwrap() error { return q.error }

@@ -40,6 +40,9 @@ func TestCustomersAndForms(t *testing.T) {
 	}
 }
 
+// confirmed is what the button beneath one of the dashboard's questions adds to a form.
+const confirmed = "&force=dashboard"
+
 // formOf returns the fields of the form that has a button for this action, as a browser would send them unchanged.
 func formOf(page, action string) url.Values {
 	before, _, _ := strings.Cut(page, `name="action" value="`+action+`"`)
@@ -65,12 +68,16 @@ func checkSupportChangesAllKeysOfACustomer(t *testing.T, f *fixture) {
 	testutil.Equal(t, "the plans", planOf("{acme}")+planOf("{acme}k1")+planOf("{acme2}"), "propro")
 	f.page("/ui/policies/saas", "{acme}*")
 
-	wantInOrder(t, f.follow(page, "action=ban&reason=fraud"), "keys were banned", "Lift ban", "Change the ban")
+	wantInOrder(t, f.follow(page, "action=ban&reason=fraud"), "keys were banned in saas. Takes in other policies still pass.", "Lift ban", "Change the ban")
 	testutil.Equal(t, "a take during the ban", f.allows("saas", "{acme}k1"), false)
 	f.follow(page, formOf(f.page(page), "lift").Encode())
 	testutil.Equal(t, "a take after the ban", f.allows("saas", "{acme}k1"), true)
 
-	f.follow(page, formOf(f.page(page), "remove").Encode())
+	removal := formOf(f.page(page), "remove").Encode()
+	_, question := f.send("POST "+page, removal, "Cookie", f.login(rootToken))
+	wantInOrder(t, textOf(question), "This removes the plan in saas", "Make the change anyway Cancel")
+	testutil.Equal(t, "the plan before the confirmation", planOf("{acme}k1"), "pro")
+	f.follow(page, removal+confirmed)
 	testutil.Equal(t, "the plan after its removal", planOf("{acme}k1"), "")
 	f.submit("/ui/customer?tag=a*&policy=saas", "action=ban", http.StatusBadRequest)
 }

@@ -46,7 +46,7 @@ func Wrap(next http.Handler, search SearchUsage, g *guard.Guard, keyLength int) 
 	routes.Handle("GET /ui/usage.csv", d.page("usage", d.downloadUsage))
 	routes.Handle("GET /ui/key", d.page("key", keyPage))
 	routes.Handle("POST /ui/key", d.page("key", changeKey))
-	routes.Handle("/ui/find", d.page("search", findPage))
+	routes.Handle("/ui/find", d.page("find", findPage))
 	routes.Handle("GET /ui/customer", d.page("customer", customerPage))
 	routes.Handle("POST /ui/customer", d.page("customer", changeCustomer))
 	routes.Handle("GET /ui/search", d.page("search", searchPage))
@@ -54,7 +54,9 @@ func Wrap(next http.Handler, search SearchUsage, g *guard.Guard, keyLength int) 
 	routes.Handle("GET /ui/cluster", d.page("cluster", clusterPage))
 	routes.HandleFunc("/ui/login", d.login)
 	routes.HandleFunc("POST /ui/logout", logout)
-	pages := http.MaxBytesHandler(http.NewCrossOriginProtection().Handler(routes), maxFormBytes)
+	sameOrigin := http.NewCrossOriginProtection()
+	sameOrigin.SetDenyHandler(http.HandlerFunc(d.refuseOrigin))
+	pages := http.MaxBytesHandler(sameOrigin.Handler(routes), maxFormBytes)
 
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !wantsDashboard(r) {
@@ -66,6 +68,15 @@ func Wrap(next http.Handler, search SearchUsage, g *guard.Guard, keyLength int) 
 		w.Header().Set("Referrer-Policy", "same-origin")
 		pages.ServeHTTP(w, r)
 	})
+}
+
+// refuseOrigin explains a refused form. Without TLS, browsers send no Sec-Fetch-Site, so a proxy that replaces Host
+// makes every form look like another site's.
+func (d *dashboard) refuseOrigin(w http.ResponseWriter, r *http.Request) {
+	d.render(w, &pageRequest{Request: r, Page: "error", Problem: api.NewProblem(api.Forbidden,
+		"nothing was done, because the form came from %.100q, but this node was addressed as %.100q. If a proxy is in "+
+			"front of it, make the proxy pass on the Host header; in nginx, add: proxy_set_header Host $http_host",
+		r.Header.Get("Origin"), r.Host)})
 }
 
 // wantsDashboard reports whether r asks for a page, or is a browser's request for the root.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -15,7 +16,10 @@ import (
 type denialSearch struct {
 	Table denialTable
 	Form  form
+	IsCut bool // older denials may match too
 }
+
+const denialRows = 100
 
 func denialsPage(req *pageRequest) (any, error) {
 	var t denialTable
@@ -24,15 +28,22 @@ func denialsPage(req *pageRequest) (any, error) {
 		req.Problem = mistake.Problem
 		return denialSearch{Form: mistake}, nil
 	}
+	limit, hidesShadows := denialRows, req.FormValue("real") != ""
+	if hidesShadows { // the API has no such filter
+		limit = api.MaxDenials
+	}
+	query.Set("limit", strconv.Itoa(limit))
 	if err := t.load(req, query); err != nil {
 		return nil, err
 	}
+	isCut := len(t.Denials) == limit
+	t.Denials = slices.DeleteFunc(t.Denials, func(d api.Denial) bool { return hidesShadows && d.Shadowed })
 	if slices.ContainsFunc(t.Incomplete, func(gap string) bool { return strings.Contains(gap, "could not be read") }) {
 		req.noteOutage()
 	}
-	if len(t.Denials) > 0 {
+	if len(t.Denials) > 0 || isCut {
 		t.loadPolicies(req)
-		return denialSearch{Table: t}, nil
+		return denialSearch{Table: t, IsCut: isCut}, nil
 	}
 
 	// Only an empty result shows a mistake: keys can have spaces, and deleted policies keep their denials.

@@ -1,43 +1,93 @@
 package dashboard
 
 import (
+	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/util/keyhash"
 )
 
-// findPage handles the search box. That is a POST, so that a secret key doesn't end up in a URL.
+// keyFields has, for each page with a search form, the fields into which a visitor may paste a secret.
+var keyFields = map[string][]string{
+	"key": {"key"}, "search": {"contains"}, "denials": {"key", "tag"}, "usage": {"search", "prefix"},
+}
+
+// unmatched is a text that may be a secret, because the cluster has no record of it.
+type unmatched struct {
+	Hash, BearerHash string
+	IsUnsure         bool // some lookups have failed
+}
+
+// findPage handles all forms that search for a key. They POST, and their text enters a URL only if it is an address or
+// a part of a stored key, or if the visitor insists. Until then, no read puts it into a shard's log.
 func findPage(req *pageRequest) (any, error) {
-	key := req.PostFormValue("key")
+	page := req.FormValue("in")
+	if keyFields[page] == nil {
+		page = "key"
+	}
 	if req.Method != http.MethodPost { // after a login
 		return redirect("/ui/search"), nil
+	}
+	query := maps.Clone(req.PostForm)
+	query.Del("force")
+	results := redirect("/ui/" + page + "?" + query.Encode())
+	if req.PostForm.Has("force") {
+		return results, nil
+	}
+	for _, field := range keyFields[page] {
+		if text := req.pasted(field); bareName(text) != "" {
+			if other, err := screen(req, text); other != nil || err != nil {
+				return other, err
+			}
+		}
+	}
+	return results, nil
+}
+
+// screen returns the page of a text's hash, or an [unmatched]. It returns nil if the text may enter a URL.
+func screen(req *pageRequest, text string) (any, error) {
+	if overrides.NamesAddresses(&api.Override{Key: text}) {
+		return nil, nil
 	}
 	list, err := policiesToCheck(req, "")
 	if err != nil {
 		return nil, err
 	}
-	if to := pageOfHash(req, key, list); to != "" {
+	req, cancel := req.within(searchTime)
+	defer cancel()
+	if to := pageOfHash(req, text, list); to != "" {
 		return to, nil
 	}
-	return redirect("/ui/key?key=" + url.QueryEscape(key)), nil
+	if isKnown(req, text, list) {
+		return nil, nil
+	}
+	s, err := findKeys(req, bareName(text), "", list)
+	if len(s.Matches) > 0 {
+		return nil, nil
+	}
+	return unmatched{keyhash.Of(text), keyhash.OfBearer(text), err != nil || len(s.Unfinished)+s.Unchecked > 0}, nil
 }
 
 // pageOfHash returns the page of a secret's hash, if the cluster has a record of that hash, and otherwise "". It
 // ignores errors, because the page that the visitor gets instead shows them.
 func pageOfHash(req *pageRequest, secret string, list api.PolicyList) redirect {
-	hash := keyhash.Of(trimPasted(secret))
-	if hash == "" || !isKnown(req, hash, list) {
-		return ""
+	secret = trimPasted(secret)
+	for _, hash := range []string{keyhash.Of(secret), keyhash.OfBearer(secret)} {
+		if secret != "" && hash != "" && isKnown(req, hash, list) {
+			return redirect("/ui/key?hashed=true&key=" + hash)
+		}
 	}
-	return redirect("/ui/key?hashed=true&key=" + hash)
+	return ""
 }
 
-// isKnown reports whether the cluster has a record of a key in some policies.
+// isKnown reports whether the cluster has a record of a key in some policies. It keeps the key out of the shards' logs.
 func isKnown(req *pageRequest, key string, list api.PolicyList) bool {
 	var known atomic.Bool
 	var calls errgroup.Group
@@ -51,9 +101,7 @@ func isKnown(req *pageRequest, key string, list api.PolicyList) bool {
 	})
 	for _, b := range bucketsIn(list) {
 		calls.Go(func() error {
-			b.explain(req, key)
-			b.loadCredits(req, key)
-			if b.Problem == nil && (b.hasTraces() || b.isNamed(key)) {
+			if !known.Load() && b.hasRecord(req, key) {
 				known.Store(true)
 			}
 			return nil
@@ -61,4 +109,24 @@ func isKnown(req *pageRequest, key string, list api.PolicyList) bool {
 	}
 	calls.Wait()
 	return known.Load() || len(activePolicies(key, top, denials)) > 0
+}
+
+// hasRecord reports whether a key has usage, credits, a block or an override. It reads a replica.
+func (b *bucket) hasRecord(req *pageRequest, key string) bool {
+	target := api.KeyRequest{Policy: b.Name, Key: key, Anonymous: b.Anonymous}
+	peek := api.PeekRequest{KeyRequest: target, Priority: true} // otherwise, headroom would look spent
+	if req.sendJSON(http.MethodPost, "/v1/peek?consistency=stale", peek, &b.State) != nil {
+		return false
+	}
+	isHeldBack := func(l api.LimitState) bool { return l.Name == api.BlockLimit || l.Name == api.PauseLimit }
+	if slices.ContainsFunc(b.Limits, isHeldBack) {
+		return true
+	}
+	b.Limits = slices.DeleteFunc(b.Limits, func(l api.LimitState) bool { return api.IsStandIn(l.Name) })
+	b.loadCredits(req, key)
+	if b.hasTraces() {
+		return true
+	}
+	s := &search{Text: key, limit: 1, found: map[[2]string][]string{}}
+	return s.readOverrides(req, b.Name) == nil && s.found[[2]string{key, b.Name}] != nil
 }

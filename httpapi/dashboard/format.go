@@ -44,8 +44,6 @@ func templateFuncs(keyLength int) template.FuncMap {
 		"tagOf": tagOf, "leadingTag": leadingTag, "showSpaces": showSpaces, "trimPasted": trimPasted,
 		"prefix": func(pattern string) string { return strings.TrimSuffix(pattern, "*") },
 
-		"hasShadowLimit": func(p api.Policy) bool { return policy.HasShadowLimit(&p) },
-
 		"planLimits": func(p api.Policy, plan string) []api.Limit { return policy.PlanLimits(&p, plan) },
 		"spaced":     strings.NewReplacer(",", ", ").Replace,
 		"gib":        func(bytes uint64) string { return groupDigits(fmt.Sprintf("%.1f GiB", float64(bytes)/(1<<30))) },

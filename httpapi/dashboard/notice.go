@@ -13,20 +13,22 @@ import (
 // The details of a change reach the next page in its URL. Anyone can write a link, so a notice shows only the URL's
 // numbers, and names that the policy has.
 
-// chosenTerms returns the limits and the plans that the page has for the policy in its URL.
-func (req *pageRequest) chosenTerms() (limits []api.Limit, plans []string) {
-	var buckets []*bucket
+// Chosen returns the page's buckets in the policy that its URL names.
+func (req *pageRequest) Chosen() (buckets []*bucket) {
 	switch data := req.Data.(type) {
 	case keyData:
 		buckets = data.Buckets
 	case *customer:
 		buckets = data.Accounts
 	}
-	for _, b := range buckets {
-		if b.Name == req.FormValue("policy") {
-			limits = slices.Concat(limits, b.OwnLimits, b.part.Limits)
-			plans = append(plans, b.Plans()...)
-		}
+	return slices.DeleteFunc(slices.Clone(buckets), func(b *bucket) bool { return b.Name != req.FormValue("policy") })
+}
+
+// chosenTerms returns the limits and the plans of [pageRequest.Chosen].
+func (req *pageRequest) chosenTerms() (limits []api.Limit, plans []string) {
+	for _, b := range req.Chosen() {
+		limits = slices.Concat(limits, b.OwnLimits, b.part.Limits)
+		plans = append(plans, b.Plans()...)
 	}
 	return limits, plans
 }

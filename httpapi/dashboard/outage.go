@@ -6,6 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/observe/health"
 )
 
@@ -50,17 +51,39 @@ func (s *clusterStatus) measureOutage(t traffic) {
 // ShardCount returns the number of shards, without the catalog.
 func (s clusterStatus) ShardCount() int { return len(s.Shards) - 1 }
 
-// RuleOf returns what p does in any outage. It mirrors localdecide.InOutage for a plain take without an override.
+// setOf returns the limits and rules that the limiter uses for a key of p without an override.
+func (s clusterStatus) setOf(p api.Policy) *policy.Set {
+	p.Enforcement = s.EnforcementOf(p)
+	return policy.Resolve(&p)
+}
+
+// RuleOf returns what p does in any outage, for a plain take without an override.
 func (s clusterStatus) RuleOf(p api.Policy) *fallback {
-	switch {
-	case !s.enforces(p):
+	switch set := s.setOf(p); {
+	case set.Enforcement != wire.EnforceFully:
 		return failOpen
-	case p.Mode == api.ModeSoft || p.OnUnavailable == api.FailLocal:
+	case set.Mode == wire.ModeSoft || set.FallsBackTo(wire.FailLocal):
 		return limitLocally
-	case p.OnUnavailable == api.FailClosed:
+	case set.FallsBackTo(wire.FailClosed):
 		return failClosed
 	}
 	return failOpen
+}
+
+// OverLimit says what happens to a take that exceeds a limit of p.
+func (s clusterStatus) OverLimit(p api.Policy) string {
+	denies := func(l wire.Limit) bool { return !l.Shadow && !l.Overage }
+	switch {
+	case s.EnforcementOf(p) != api.EnforcementEnforce:
+		return "Takes are still allowed, because enforcement is " + s.EnforcementOf(p) + "."
+	case !s.Enforces(p) || !slices.ContainsFunc(s.setOf(p).Limits, denies):
+		return "Takes are still allowed, because the policy only has limits in shadow mode or with overage."
+	case policy.HasOverage(&p):
+		return "Takes are denied, except by limits in shadow mode or with overage."
+	case policy.HasShadowLimit(&p):
+		return "Takes are denied, except by limits in shadow mode."
+	}
+	return "Takes are denied."
 }
 
 // EnforcementOf returns the enforcement that is in effect for p.
@@ -68,13 +91,15 @@ func (s clusterStatus) EnforcementOf(p api.Policy) string {
 	return policy.MoreLenient(p.Enforcement, s.Enforcement)
 }
 
-func (s clusterStatus) enforces(p api.Policy) bool {
-	return s.EnforcementOf(p) == api.EnforcementEnforce
+// Enforces reports whether the limits of p are enforced. They aren't if each of them is in shadow mode.
+func (s clusterStatus) Enforces(p api.Policy) bool {
+	return s.setOf(p).Enforcement == wire.EnforceFully
 }
 
 // isTimed reports whether on_unavailable_for ends the rule of p. It doesn't apply to soft buckets.
 func (s clusterStatus) isTimed(p api.Policy) bool {
-	return p.OnUnavailableFor > 0 && p.Mode != api.ModeSoft && s.enforces(p) && s.RuleOf(p) != failClosed
+	set := s.setOf(p)
+	return set.UnavailableForMS > 0 && set.Mode != wire.ModeSoft && set.Enforcement == wire.EnforceFully
 }
 
 func (s clusterStatus) hasOutlasted(p api.Policy) bool {
@@ -139,8 +164,13 @@ type fallbackGroup struct {
 // group sorts the affected policies by their fallback, starting with those that have no limit.
 func (s clusterStatus) group(policies ...api.Policy) (groups []fallbackGroup) {
 	order := []*fallback{failOpen, failOpenAtFirst, limitLocally, limitLocallyAtFirst, failClosedByNow, failClosed}
+	byFallback := map[*fallback][]api.Policy{}
+	for _, p := range policies {
+		f := s.FallbackOf(p)
+		byFallback[f] = append(byFallback[f], p)
+	}
 	for _, f := range order {
-		members := slices.DeleteFunc(slices.Clone(policies), func(p api.Policy) bool { return s.FallbackOf(p) != f })
+		members := byFallback[f]
 		if shown := min(len(members), maxRows); shown > 0 {
 			groups = append(groups, fallbackGroup{f, members[:shown], len(members) - shown})
 		}

@@ -77,6 +77,9 @@ func TestPagesSayWhatRealTakesDoInAnOutage(t *testing.T) {
 			}
 		}
 	}
+	f.put("overage", "{limits: [{rate: 9, per: month, keep: 1, overage: true}], on_unavailable: closed}")
+	f.put("each-shadow", "{limits: [{rate: 9, per: 1s, enforcement: shadow}], on_unavailable: closed}")
+	names = append(names, "overage", "each-shadow")
 	testutil.Eventually(t, "n1 has the policies, and no outage", func() bool {
 		page := text("/ui/")
 		return strings.Contains(page, names[len(names)-1]) && !strings.Contains(page, outageHeadline)

@@ -67,7 +67,7 @@ func checkEachLayerShowsItsEndAndItsContribution(t *testing.T, f *fixture) {
 			"Boost burst: rate 9,000", "for another 3d", "Sets burst to 9,000 per hour",
 			"Trial max", "for another 14d", "Sets burst to 5,000 per hour", "Remove trial",
 			"Contract burst: rate 800", "until the plan changes", "Changes no limit now", "Remove contract",
-			"Plan pro", "for another 20d", "No effect now", "Remove plan This cancels everything",
+			"Plan pro", "for another 20d", "No effect now", "Remove plan… This cancels everything",
 			"Plan max", "Follows when the plan above ends", "9,000 per hour")
 		testutil.Equal(t, "the buttons for plans", strings.Count(f.page(page), "Remove plan"), 1)
 		_, forReader := f.send("GET "+page, "", "Cookie", f.login(f.token(api.RoleRead)))
@@ -90,7 +90,7 @@ func checkEachButtonRemovesOnlyItsLayer(t *testing.T, f *fixture) {
 		"plan":     "",
 	} {
 		f.addAllLayers("saas", "removed")
-		text := f.follow(page, removalForm(f.page(page), layer))
+		text := f.follow(page, removalForm(f.page(page), layer)+confirmed)
 		wantInOrder(t, text, "The "+layer+" was removed", "Timeline", "the "+layer, "was removed")
 		testutil.Equal(t, "the layers without "+layer, f.kinds("removed"), want)
 	}

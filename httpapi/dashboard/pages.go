@@ -11,6 +11,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policy/describe"
 	"github.com/rlstore/rlstore/observe/health"
 )
@@ -21,8 +22,8 @@ const maxRows = 10
 func overviewPage(req *pageRequest) (any, error) {
 	var data struct {
 		Health    *health.Report
-		Denied    api.Top
-		Taken     api.Top
+		Denied    ranking
+		Taken     ranking
 		Table     policyTable
 		Charts    trafficCharts
 		Fallbacks []fallbackGroup
@@ -49,6 +50,7 @@ func overviewPage(req *pageRequest) (any, error) {
 	if err := data.Table.loadBusiest(req); err != nil && (data.Health == nil || data.Health.Healthy) {
 		return nil, err
 	}
+	data.Denied.markShadows(req.Status, data.Charts.traffic, data.Table.Policies...)
 	var all api.PolicyList
 	if len(req.Status.Stopped) > 0 && req.listPolicies("", &all) == nil {
 		sortByTraffic(all.Policies, data.Charts.traffic)
@@ -57,9 +59,28 @@ func overviewPage(req *pageRequest) (any, error) {
 	return data, nil
 }
 
+// ranking is a list of top keys. Its counts don't tell shadow denials from real ones, but the denial record does.
+type ranking struct {
+	api.Top
+	Shadows map[string]bool // the policies in it whose counts may include shadow denials
+}
+
+// markShadows notes the policies that have had shadow denials, or that are among known and can have some.
+func (r *ranking) markShadows(s clusterStatus, t traffic, known ...api.Policy) {
+	r.Shadows = map[string]bool{}
+	for _, k := range r.Keys {
+		canShadow := func(p api.Policy) bool {
+			return p.Name == policyOf(k.Policy) && (policy.HasShadowLimit(&p) || !s.Enforces(p))
+		}
+		if k.Denied > 0 && (t.Policies[policyOf(k.Policy)].Now.Shadowed > 0 || slices.ContainsFunc(known, canShadow)) {
+			r.Shadows[k.Policy] = true
+		}
+	}
+}
+
 // getTop gets the top keys of a policy, or of all policies if the name is "".
-func (req *pageRequest) getTop(by, policy string, top *api.Top) error {
-	return req.get(fmt.Sprintf("/v1/top?by=%s&n=%d%s", by, maxRows, policyFilter(policy)), top)
+func (req *pageRequest) getTop(by, policy string, top *ranking) error {
+	return req.get(fmt.Sprintf("/v1/top?by=%s&n=%d%s", by, maxRows, policyFilter(policy)), &top.Top)
 }
 
 // beforeBans is the cursor that skips all overrides of a policy, and starts with its bans.
@@ -72,8 +93,8 @@ func policyPage(req *pageRequest) (any, error) {
 		Overrides api.OverrideList
 		Bans      api.OverrideList
 		History   api.RevisionList
-		Denied    api.Top
-		Taken     api.Top
+		Denied    ranking
+		Taken     ranking
 		Fallbacks []fallbackGroup
 	}
 	name := req.PathValue("name")
@@ -88,6 +109,8 @@ func policyPage(req *pageRequest) (any, error) {
 	)
 	req.Status.measureOutage(data.Charts.traffic)
 	data.Fallbacks = req.Status.group(data.Policy)
+	data.Denied.markShadows(req.Status, data.Charts.traffic, data.Policy)
+	data.Taken.markShadows(req.Status, data.Charts.traffic, data.Policy)
 	data.History.Revisions = data.History.Revisions[:min(maxRows, len(data.History.Revisions))]
 	return data, err
 }

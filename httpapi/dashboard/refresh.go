@@ -17,8 +17,7 @@ func (req *pageRequest) noteOutage() {
 
 // Refreshes reports whether the browser should keep the page up to date.
 func (req *pageRequest) Refreshes() bool {
-	isRepeatable := req.Method == http.MethodGet || req.route == "key" || req.route == "customer"
-	if req.sawOutage == nil || !isRepeatable {
+	if req.sawOutage == nil || req.Method != http.MethodGet { // a refresh would lose a submitted form
 		return false
 	}
 	isUnavailable := req.Problem != nil && req.Problem.Status >= http.StatusInternalServerError

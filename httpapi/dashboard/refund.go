@@ -12,6 +12,9 @@ import (
 // refundKey applies the refund in a form. It returns what the next page should report, and the changes to the bill.
 // The changes are nil if they are unknown, and empty if there were none.
 func refundKey(req *pageRequest, target api.KeyRequest) (done string, changes []describe.BillChange, err error) {
+	if err := checkRefundRetry(req); err != nil {
+		return "", nil, err
+	}
 	refund := api.RefundRequest{
 		Policy: target.Policy, Key: target.Key, Anonymous: target.Anonymous,
 		Cost: new(req.formInt("cost")), RequestID: req.FormValue("request_id"),

@@ -43,6 +43,10 @@ func removeLayer(req *pageRequest, policy, key string) (done string, err error) 
 	if fmt.Sprint(top.Revision) != req.FormValue("revision") {
 		return "not-removed", nil
 	}
+	if id.Kind == api.KindPlan && !req.PostForm.Has("force") {
+		return "", question{api.NewProblem(api.NeedsForce, "this removes the plan in %s, along with any trial, "+
+			"contract, boost, allow or deny, and can't be undone. Nothing has changed yet", p.Name)}
+	}
 	query := url.Values{"key": {key}}
 	if id.Action != "" {
 		query.Set("action", id.Action)

@@ -61,7 +61,7 @@ func TestPinningAPlanNeedsConfirmationAndShowsOnTheCustomersPage(t *testing.T) {
 	testutil.Contains(t, "the question", f.submit(page, pin, http.StatusConflict), "already comes from a prefix")
 
 	f.follow(page, pin+"&force=true")
-	text := f.follow(customer, formOf(f.page(customer), "remove").Encode())
+	text := f.follow(customer, formOf(f.page(customer), "remove").Encode()+confirmed)
 	wantInOrder(t, text, "All keys in per-customer", "limits apply by default", notice+": {acme}.", "All keys in per-key")
 }
 

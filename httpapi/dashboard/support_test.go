@@ -109,7 +109,7 @@ func checkASecretLeadsToItsHash(t *testing.T, f *fixture) {
 	hashPage := "/ui/key?hashed=true&key=" + hash
 	for _, tt := range []struct{ request, form, want string }{
 		{"POST /ui/find", "key=sk_live_1", hashPage},
-		{"POST /ui/find", "key=sk_live_2", "/ui/key?key=sk_live_2"},
+		{"POST /ui/find", "key=sk_live_2", ""},
 		{"GET /ui/key?key=sk_live_1", "", hashPage},
 		{"GET /ui/search?contains=sk_live_1", "", hashPage},
 	} {

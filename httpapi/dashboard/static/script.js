@@ -159,10 +159,14 @@ addEventListener("htmx:beforeRequest", e => document.hidden && e.preventDefault(
 // A refresh waits while the visitor fills in a form. It also waits for a selection, unless the status has changed.
 const statusMarks = ".health:not(#stale) h1, .notice, .tag, small.denying";
 const statusOf = live => [...live.querySelectorAll(statusMarks)].map(e => e.textContent).join();
-function mustWait(live, next) {
-  const isEditing = live.querySelector("details[open], input:focus:not([hx-preserve])");
-  return !!isEditing || !!String(getSelection()) && statusOf(live) === statusOf(next);
+function isEditing(live) {
+  const inputs = [...live.querySelectorAll("input:not([hx-preserve])")];
+  return !!live.querySelector("details[open]") || inputs.some(e => e.matches(":focus") || e.value !== e.defaultValue);
 }
+const mustWait = (live, next) => isEditing(live) || !!String(getSelection()) && statusOf(live) === statusOf(next);
+addEventListener("htmx:beforeOnLoad", e => {
+  if (e.detail.xhr.getResponseHeader("HX-Redirect") && isEditing(e.detail.target)) e.preventDefault();
+});
 
 // An error such as "there is no such policy" replaces the page, but an unavailable node's leaves the old data.
 addEventListener("htmx:beforeSwap", ({detail}) => {
@@ -219,6 +223,11 @@ addEventListener("htmx:afterRequest", e => {
 
 // A date takes precedence over the list of windows, so choosing from the list clears it.
 addEventListener("change", e => e.target.name === "window" && (e.target.form.date.value = ""));
+
+// Each action has its own default end, which doesn't replace a date that the visitor has entered.
+addEventListener("change", ({target}) => {
+  if (target.name === "access") target.form.expires.defaultValue = target.selectedOptions[0].dataset.end ?? "";
+});
 
 addEventListener("keydown", e => {
   if (e.key === "/" && !e.target.matches("input")) {
