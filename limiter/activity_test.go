@@ -135,7 +135,7 @@ func TestOnlyTheCauseOfADenialGetsTheBlame(t *testing.T) {
 				log, metrics := denials.NewLog(t.TempDir(), 1<<20), prometheus.NewRegistry()
 				recorder := activity.NewRecorder(activity.Config{Denials: log, Registerer: metrics})
 				recorder.Answered(api.Caller{}, batch, reply, time.Now())
-				found, err := log.Search(t.Context(), api.DenialQuery{Limit: 10}, anyPolicy)
+				found, err := log.Search(t.Context(), api.DenialQuery{Limit: 10}, nil, anyPolicy)
 				testutil.Must(t, err)
 				if len(found.Denials) != 1 {
 					t.Fatalf("got %+v, want one denial", found.Denials)
@@ -190,7 +190,7 @@ func TestADenialThatTheNodeResendsIsRecordedOnce(t *testing.T) {
 					if name != "no request id" {
 						testutil.Equal(t, "error", c.nodes[node].ask(batch).err, nil) // the caller's own retry doesn't count
 					}
-					found, err := log.Search(t.Context(), api.DenialQuery{Limit: 10}, anyPolicy)
+					found, err := log.Search(t.Context(), api.DenialQuery{Limit: 10}, nil, anyPolicy)
 					testutil.Must(t, err)
 					var got []string
 					for _, d := range found.Denials {

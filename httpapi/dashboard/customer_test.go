@@ -68,7 +68,8 @@ func checkSupportChangesAllKeysOfACustomer(t *testing.T, f *fixture) {
 	testutil.Equal(t, "the plans", planOf("{acme}")+planOf("{acme}k1")+planOf("{acme2}"), "propro")
 	f.page("/ui/policies/saas", "{acme}*")
 
-	wantInOrder(t, f.follow(page, "action=ban&reason=fraud"), "keys were banned in saas. Takes in other policies still pass.", "Lift ban", "Change the ban")
+	wantInOrder(t, f.follow(page, "action=ban&reason=fraud"),
+		"keys were banned in saas. Takes in other policies still pass.", "Lift ban", "Change the ban")
 	testutil.Equal(t, "a take during the ban", f.allows("saas", "{acme}k1"), false)
 	f.follow(page, formOf(f.page(page), "lift").Encode())
 	testutil.Equal(t, "a take after the ban", f.allows("saas", "{acme}k1"), true)

@@ -24,7 +24,8 @@ func (req *pageRequest) showAgain(err error, page func(*pageRequest) (any, error
 
 // CanRetry reports whether the cluster has failed to process a form.
 func (req *pageRequest) CanRetry() bool {
-	return req.PostForm.Has("action") && req.Problem != nil && req.Problem.Status >= http.StatusInternalServerError
+	isUnavailable := req.Problem != nil && req.Problem.Status >= http.StatusInternalServerError
+	return isUnavailable && req.PostFormValue("action") != ""
 }
 
 // UnknownSince returns the Unix time of the form's first attempt with an unknown outcome, or 0. A later attempt that

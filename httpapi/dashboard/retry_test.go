@@ -57,7 +57,8 @@ func (s *flakySite) fail(path string, form url.Values) (text string, again url.V
 	testutil.Between(s.t, "the status", w.Code, 400, 599)
 	wantWithout(s.t, w.Body.String(), "hx-get")
 	again = url.Values{}
-	for _, m := range regexp.MustCompile(`"hidden" name="(.*?)" value="(.*?)"`).FindAllStringSubmatch(w.Body.String(), -1) {
+	hidden := regexp.MustCompile(`"hidden" name="(.*?)" value="(.*?)"`)
+	for _, m := range hidden.FindAllStringSubmatch(w.Body.String(), -1) {
 		again.Add(m[1], html.UnescapeString(m[2]))
 	}
 	return textOf(w.Body.String()), again
