@@ -75,7 +75,8 @@ func Wrap(next http.Handler, search SearchUsage, g *guard.Guard, keyLength int) 
 func (d *dashboard) refuseOrigin(w http.ResponseWriter, r *http.Request) {
 	d.render(w, &pageRequest{Request: r, Page: "error", Problem: api.NewProblem(api.Forbidden,
 		"nothing was done, because the form came from %.100q, but this node was addressed as %.100q. If a proxy is in "+
-			"front of it, make the proxy pass on the Host header; in nginx, add: proxy_set_header Host $http_host",
+			"front of it, make the proxy pass on the Host header; in nginx, add "+
+			"'proxy_set_header Host $http_host;' beside proxy_pass",
 		r.Header.Get("Origin"), r.Host)})
 }
 
