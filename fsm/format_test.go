@@ -74,6 +74,9 @@ var recordedLogs = map[string]struct {
 	"format10_upgrade.bin": {9, recordUpgrade},
 	"format11.bin":         {11, recordRandomEntries},
 	"format11_upgrade.bin": {10, recordUpgrade},
+	"format12.bin":         {12, recordRandomEntries},
+	"format12_days.bin":    {11, recordLateDays},
+	"format12_upgrade.bin": {11, recordUpgrade},
 }
 
 // During an upgrade, two versions apply the same log. They must return the same bytes, and read each other's
@@ -427,6 +430,33 @@ func recordMovedDays(r *recorder, now uint64) {
 		month := wire.Limit{Name: "m", Algorithm: wire.FixedWindow, Rate: 99, Burst: 99, Keep: 2, StartsOn: step.startsOn}
 		set := wire.LimitSet{Policy: "moves", Revision: uint64(1 + i), Limits: []wire.Limit{month}, HasPlansDay: step.isOfPlan}
 		r.add(entryOf(now, batchOf(take("k", int64(1+i))), policy.NewSet(set)))
+		r.addSnapshot()
+	}
+}
+
+// recordLateDays moves billing days to each of the last five days, before and after an upgrade.
+func recordLateDays(r *recorder) {
+	r.add(EncodeClock(0, time.Date(2027, time.March, 20, 12, 0, 0, 0, time.UTC).UnixNano()))
+	var now uint64
+	for _, format := range []uint8{11, 12} {
+		for late := range uint8(5) {
+			key := fmt.Sprint(format, "-", late)
+			for i, startsOn := range []uint8{1, 20 - late} {
+				month := wire.Limit{
+					Name: "m", Algorithm: wire.FixedWindow, Rate: 99, Burst: 99, Keep: 2, StartsOn: startsOn, WarnAt: 50,
+				}
+				set := wire.LimitSet{
+					Policy: "p", Revision: uint64(1 + i), Limits: []wire.Limit{month}, HasPlansDay: true,
+				}
+				now += second
+				entry := entryOf(now, batchOf(take(key, 60)), policy.NewSet(set))
+				header.SetFormat(entry, format)
+				r.add(entry)
+				beginsPeriod := late == 0 || format == 12 && late <= 3
+				results, _ := decodeReply(r.last.Replies[0])
+				testutil.Equal(r.t, "the take of "+key+" is allowed", results[0].Allowed(&set), i == 0 || beginsPeriod)
+			}
+		}
 		r.addSnapshot()
 	}
 }

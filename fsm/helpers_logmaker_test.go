@@ -27,6 +27,7 @@ type logMaker struct {
 	format5    bool // with format4: recalls, skips, and a key's billing day often moves, also by a plan
 	format8    bool // with format5: first-use windows, and syncs with costs
 	format9    bool // with format8: named keys
+	lateDays   bool // with format5: billing days often move to one of the last days
 	seqs       [4]uint64
 	w          EntryWriter
 
@@ -215,6 +216,9 @@ func (l *logMaker) moveBillingDay() {
 	n := &info.Limits[0]
 	n.Algorithm, n.PerNS, n.Burst = wire.FixedWindow, 0, n.Rate
 	n.StartsOn = uint8([]int{time.Unix(0, l.wall()).UTC().Day(), 1 + l.IntN(31)}[l.IntN(2)])
+	if l.lateDays && l.IntN(2) == 0 {
+		n.StartsOn = uint8(time.Unix(0, l.wall()).UTC().AddDate(0, 0, -1-l.IntN(4)).Day())
+	}
 	l.sets[i] = policy.NewSet(*info)
 }
 

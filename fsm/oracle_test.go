@@ -16,7 +16,7 @@ import (
 // which shares no code with this package. The machine is sometimes restarted.
 func TestTheOracleAgrees(t *testing.T) {
 	seed := testutil.Seed(t)
-	for round := range testutil.SoakRounds(30, 120) {
+	for round := range testutil.SoakRounds(35, 140) {
 		log := newLogMaker(seed+round, []int{2, 10, 300}[round%3])
 		log.large = round%4 == 3
 		model := oracle.NewShard(testShard)
@@ -25,8 +25,8 @@ func TestTheOracleAgrees(t *testing.T) {
 		formats := [][2]uint8{
 			{4, 4}, {4, 4}, {4, 4}, {4, 4}, {3, 4}, {2, 4}, {1, 4}, {2, 3}, {3, 3}, {2, 2}, {1, 1}, {5, 5}, {4, 5}, {2, 5},
 			{6, 6}, {6, 6}, {6, 6}, {5, 6}, {2, 6}, {8, 8}, {8, 8}, {8, 8}, {8, 8}, {7, 8}, {2, 8},
-			{9, 9}, {9, 9}, {9, 9}, {9, 9}, {8, 9},
-		}[round%30]
+			{9, 9}, {9, 9}, {9, 9}, {9, 9}, {8, 9}, {11, 11}, {11, 12}, {12, 12}, {12, 12}, {12, 12},
+		}[round%35]
 		log.noAccounts = true
 		entry := ownAllSlots(formats[0])
 		for format := formats[0]; r.index < 1000; entry = log.entry() {
@@ -43,6 +43,7 @@ func TestTheOracleAgrees(t *testing.T) {
 			}
 			log.format3, log.format4, log.format5 = format >= 3, format >= 4, format >= 5
 			log.format8, log.format9 = format >= 8, format >= 9
+			log.lateDays = format >= 11
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // lastWithLists has the last release that stored custom limits as complete lists.
@@ -62,11 +63,16 @@ func diffCatalogs(l *catalogLog, playOld func(catalogscript.Script) []catalogscr
 		}
 	}
 
+	// Format 12 changes the meaning of a deny on a tag, so a log that has one is upgraded only to format 11.
+	format := header.Newest
+	if strings.Contains(describeEntries(l.entries), `"key":"{acme}*","action":"deny"`) {
+		format = formats.TagDenies.Since() - 1
+	}
 	finalized := &catalogLog{t: l.t, now: editedAt, entries: slices.Clone(l.entries[:edits])}
-	finalized.add(catalogfsm.Command{SetFormat: &catalogfsm.SetFormat{Format: header.Newest, Secret: make([]byte, 16)}})
+	finalized.add(catalogfsm.Command{SetFormat: &catalogfsm.SetFormat{Format: format, Secret: make([]byte, 16)}})
 
 	const restoreID = 2 // the revision after Init
-	restored := newCatalogLog(l.t, 0, header.Newest)
+	restored := newCatalogLog(l.t, 0, format)
 	restored.now = editedAt
 	restored.add(catalogfsm.Command{BeginRestore: &catalogfsm.BeginRestore{}})
 	restored.add(catalogfsm.Command{

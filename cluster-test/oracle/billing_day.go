@@ -8,7 +8,8 @@ import (
 
 // This file models a move of the day on which a monthly window starts, from format 5 on. The rules are in docs/overrides.md:
 //
-//   - If a permanent plan moves the day to today, a new period begins with its whole allowance.
+//   - If a permanent plan moves the day to today, a new period begins with its whole allowance. From format 12
+//     on, that also goes for the three days before today.
 //   - After any other move, earlier tokens count until their own window would have ended, and no longer.
 //   - A debt stays one.
 
@@ -32,10 +33,14 @@ func (l *Limit) movesTo(to *Limit, v *level, at instant) bool {
 func (l *Limit) hasDayOf(other *Limit) bool { return max(1, l.startsOn) == max(1, other.startsOn) }
 
 // beginsPeriod reports whether such an edit forgets all earlier tokens.
-func (l *Limit) beginsPeriod(to *Limit, v *level, at instant) bool {
+func (l *Limit) beginsPeriod(to *Limit, v *level, at instant, format byte) bool {
 	end, _ := to.windowAfter(at.wall, 1)
 	returns := !l.ofPlan && slices.ContainsFunc(v.cuts, func(w cutWindow) bool { return w.end == end && w.tokens > 0 })
-	return to.ofPlan && to.beganToday(at) && !l.hasDayOf(to) && !l.sameWindow(to, at) && !returns
+	daysLate := 0
+	if format >= repeatsFormat {
+		daysLate = 3
+	}
+	return to.ofPlan && to.daysSinceStart(at) <= daysLate && !l.hasDayOf(to) && !l.sameWindow(to, at) && !returns
 }
 
 // endLease takes a lease's unspent tokens off the window that it was made in. A new period also gets back the spent ones.
@@ -50,20 +55,24 @@ func (b *bucket) endLease(h *hold, spent int64) {
 	}
 }
 
-func (l *Limit) beganToday(at instant) bool {
+// daysSinceStart returns how many midnights have passed since the current window began.
+func (l *Limit) daysSinceStart(at instant) (count int) {
 	days := Limit{Per: int64(24 * time.Hour), zone: l.zone}
-	return days.windowOf(l.windowOf(at.wall)) == days.windowOf(at.wall)
+	for day := days.windowOf(at.wall); day > max(0, l.windowOf(at.wall)); day = days.windowOf(day - 1) {
+		count++
+	}
+	return count
 }
 
 // move is [Limit.carry] for such an edit.
-func (l *Limit) move(v *level, at instant, to *Limit) *level {
+func (l *Limit) move(v *level, at instant, to *Limit, format byte) *level {
 	debt := max(0, -l.whole(v))
 	w := cutWindow{begun: max(l.windowOf(at.wall), v.movedAt()), cut: max(1, at.wall)}
 	w.end, _ = l.windowAfter(at.wall, 1)
 	w.tokens = max(0, min(v.spent[0]+v.excess, maxNumber)-debt-v.earlierTokens())
 
 	moved := to.fresh(at)
-	if moved.cuts = append(slices.Clone(v.cuts), w); l.beginsPeriod(to, v, at) {
+	if moved.cuts = append(slices.Clone(v.cuts), w); l.beginsPeriod(to, v, at, format) {
 		moved.cuts = []cutWindow{{cut: w.cut}}
 	}
 	to.use(moved, moved.earlierTokens())

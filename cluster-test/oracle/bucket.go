@@ -107,7 +107,7 @@ func (b *bucket) convert(s *LimitSet) {
 		levels[i] = to.fresh(b.at)
 		for j := range b.set.Limits {
 			if from := &b.set.Limits[j]; from.Name == to.Name {
-				levels[i] = from.carry(b.levels[j], b.at, b.left(j), to)
+				levels[i] = from.carry(b.levels[j], b.at, b.left(j), to, b.format)
 			}
 		}
 	}

@@ -343,7 +343,7 @@ func (c *Catalog) editOverrides(doc *api.Policy, b *catalogBody) {
 func (c *Catalog) expire() {
 	next := c.revision + 1
 	for name, all := range c.overrides {
-		if all.expire(c.current[name], c.now, next) {
+		if all.expire(c.current[name], c.now, next, c.format) {
 			c.revision, c.overrides[name] = next, all
 			c.store(*c.current[name])
 			c.histories[name].add(change{revision: next, expiry: true})

@@ -14,7 +14,10 @@ import (
 // This file models what a policy says about particular keys. The rules are in docs/overrides.md. It has no networks.
 // From format 11 on, its stacks hold only bans, and terms.go has the rest.
 
-const termsFormat = 11
+const (
+	termsFormat   = 11
+	repeatsFormat = 12 // the same plan erases nothing, a tag's deny covers all its keys, and billing days may be late
+)
 
 // Overrides is a model of the overrides and bans of a policy. The zero value has none. A change leaves earlier copies alone.
 type Overrides struct {
@@ -56,7 +59,7 @@ func (o Overrides) clone() Overrides {
 // Put writes an override or a ban of the policy p at a cluster time, and reports whether that changes anything.
 func (o *Overrides) Put(p *api.Policy, doc api.Override, now uint64, format int) bool {
 	if format >= termsFormat && doc.Action != api.ActionBan {
-		return o.setTerms(doc.Key, o.termsAfter(p, doc, now), doc.Revision)
+		return o.setTerms(doc.Key, o.termsAfter(p, doc, now, format), doc.Revision)
 	}
 	had, top := o.stacks[doc.ID()], layer{Override: doc, isPaid: doc.Then != nil && format >= 6}
 	if top.Then = nil; doc.TTL != 0 {
@@ -112,9 +115,9 @@ func (o *Overrides) Remove(id api.OverrideID, revision uint64) bool {
 }
 
 // expire removes the layers that have expired by a cluster time, and reports whether there were any.
-func (o *Overrides) expire(p *api.Policy, now, revision uint64) (found bool) {
+func (o *Overrides) expire(p *api.Policy, now, revision uint64, format int) (found bool) {
 	for key, old := range o.targets {
-		found = o.setTerms(key, old.terms.afterExpiry(p, now), revision) || found
+		found = o.setTerms(key, old.terms.afterExpiry(p, now, format), revision) || found
 	}
 	for id, s := range o.stacks {
 		if rest := s.without(func(l layer) bool { return l.expires != 0 && l.expires <= now }); len(rest) < len(s) {
@@ -168,14 +171,18 @@ func (o Overrides) layersOf(key string) stack {
 }
 
 // Action returns the action that decides the takes of a key, or "".
-func (o Overrides) Action(key string) string {
+func (o Overrides) Action(key string, format int) string {
 	if o.matching(key, api.ActionBan) != nil {
 		return api.ActionDeny
 	}
 	if stacks := o.matching(key, ""); stacks != nil {
 		return stacks[0][0].Action
 	}
-	return o.actionOfTerms(key)
+	action := o.actionOfTerms(key)
+	if action == "" && format >= repeatsFormat && o.hasDeniedTag(key) {
+		return api.ActionDeny
+	}
+	return action
 }
 
 // Set returns the limits of a key of a policy, in a cluster with this format.
@@ -186,13 +193,13 @@ func (o Overrides) Set(doc *api.Policy, key string, format int) *LimitSet {
 // setIn is like [Overrides.Set], and can use the anonymous part of the policy.
 func (o Overrides) setIn(doc *api.Policy, key string, isAnonymous bool, format int) *LimitSet {
 	if format >= termsFormat {
-		return o.setOfTerms(doc, key, isAnonymous)
+		return o.setOfTerms(doc, key, isAnonymous, format)
 	}
 	if isAnonymous {
 		doc = anonymousPart(doc)
 	}
 	layers := o.layersOf(key)
-	s := resolveLayers(layers, doc, o.Action(key), format)
+	s := resolveLayers(layers, doc, o.Action(key, format), format)
 	s.keepsLimits = format >= 5 && s.Action != wire.NoAction && (layers == nil || layers[0].Action == "")
 	return s
 }

@@ -211,11 +211,11 @@ func (l *Limit) giveBack(v *level, at instant, tokens int64) (given int64) {
 
 // carry converts an up-to-date level to a new limit. Used tokens stay used. A window continues at the new
 // rate if its algorithm, period and zone are unchanged.
-func (l *Limit) carry(v *level, at instant, left int64, to *Limit) *level {
+func (l *Limit) carry(v *level, at instant, left int64, to *Limit, format byte) *level {
 	same := l.Algorithm == to.Algorithm
 	switch {
 	case l.movesTo(to, v, at):
-		return l.move(v, at, to)
+		return l.move(v, at, to, format)
 	case same && l.remembers():
 		return &level{takes: to.counting(v.takes, int64(at.now))}
 	case same && l.keepsExcess() && (l.Algorithm == wire.TokenBucket || l.sameWindow(to, at)):

@@ -43,6 +43,7 @@ func (m *model) unpark(b *bucket, old *LimitSet) (changed bool) {
 				l.endIfUnused(b.levels[i], b.at.now)
 			}
 			parked = parked.clone()
+			parked.format = m.format
 			parked.advance(b.at)
 			parked.convert(b.set)
 			hasBegun := l.isFirstUse() && parked.levels[i].start < int64(b.at.now)

@@ -63,7 +63,7 @@ func (t terms) latest(kind itemKind) (name string) {
 func (t terms) currentPlan() string { return cmp.Or(t.latest(trialItem), t.latest(planItem)) }
 
 // termsAfter returns the terms of a write's target after that write.
-func (o Overrides) termsAfter(p *api.Policy, write api.Override, now uint64) terms {
+func (o Overrides) termsAfter(p *api.Policy, write api.Override, now uint64, format int) terms {
 	t := o.targets[write.Key].terms
 	var expires uint64
 	if write.TTL != 0 {
@@ -78,21 +78,25 @@ func (o Overrides) termsAfter(p *api.Policy, write api.Override, now uint64) ter
 	case write.Plan != "" && expires != 0 && write.Then == nil:
 		return t.withoutKinds(trialItem, actionItem).with(item{kind: trialItem, name: write.Plan, expires: expires})
 	case write.Plan != "":
-		return t.withPlan(p, write, expires)
+		return t.withPlan(p, write, expires, format)
 	case expires == 0:
 		return t.withContract(write.Limits)
 	}
 	return o.termsWithBoost(p, write, expires)
 }
 
-func (t terms) withPlan(p *api.Policy, write api.Override, expires uint64) terms {
-	if cancels := expires == 0 && len(p.Plans[write.Plan]) == 0; cancels {
+func (t terms) withPlan(p *api.Policy, write api.Override, expires uint64, format int) terms {
+	isSame := write.Plan == t.latest(planItem)
+	switch {
+	case isSame && format >= repeatsFormat:
+	case expires == 0 && len(p.Plans[write.Plan]) == 0:
 		t = nil
+	case isSame:
+		t = t.withoutKinds(trialItem)
+	default:
+		t = t.withoutKinds(trialItem, contractItem)
 	}
-	if write.Plan != t.latest(planItem) {
-		t = t.withoutKinds(contractItem)
-	}
-	t = t.withoutKinds(successorItem, planItem, trialItem, actionItem)
+	t = t.withoutKinds(successorItem, planItem, actionItem)
 	if write.Then != nil {
 		t = t.with(item{kind: successorItem, name: write.Then.Plan})
 	}
@@ -150,13 +154,13 @@ func (t terms) afterRemoval(id api.OverrideID) terms {
 }
 
 // afterExpiry returns what is left at a cluster time.
-func (t terms) afterExpiry(p *api.Policy, now uint64) terms {
+func (t terms) afterExpiry(p *api.Policy, now uint64, format int) terms {
 	rest := t.without(func(it item) bool { return it.expires != 0 && it.expires <= now })
 	next := rest.latest(successorItem)
 	if next == "" || rest.latest(planItem) != "" {
 		return rest
 	}
-	if next != t.latest(planItem) || len(p.Plans[next]) == 0 {
+	if next != t.latest(planItem) || len(p.Plans[next]) == 0 && format < repeatsFormat {
 		rest = rest.withoutKinds(contractItem)
 	}
 	return rest.withoutKinds(successorItem).with(item{kind: planItem, name: next})
@@ -218,6 +222,12 @@ func (o Overrides) actionOfTerms(key string) string {
 	return ""
 }
 
+// hasDeniedTag reports whether a key starts with a tag whose latest action is a deny.
+func (o Overrides) hasDeniedTag(key string) bool {
+	tag := "{" + api.Tag(key) + "}"
+	return strings.HasPrefix(key, tag) && o.targets[tag+"*"].terms.latest(actionItem) == api.ActionDeny
+}
+
 // limitsOf returns the limits of a key in a policy, or in its anonymous part.
 func (o Overrides) limitsOf(p *api.Policy, key string, isAnonymous bool) []api.Limit {
 	ofPlan := func(plan string) []api.Limit {
@@ -253,7 +263,7 @@ func (o Overrides) limitsOf(p *api.Policy, key string, isAnonymous bool) []api.L
 }
 
 // setOfTerms is [Overrides.Set] from format 11 on.
-func (o Overrides) setOfTerms(p *api.Policy, key string, isAnonymous bool) *LimitSet {
+func (o Overrides) setOfTerms(p *api.Policy, key string, isAnonymous bool, format int) *LimitSet {
 	part := p
 	if isAnonymous {
 		part = anonymousPart(p)
@@ -266,7 +276,7 @@ func (o Overrides) setOfTerms(p *api.Policy, key string, isAnonymous bool) *Limi
 			own.Limits[i].Headroom = ""
 		}
 	}
-	s := resolve(&own, o.Action(key))
+	s := resolve(&own, o.Action(key, format))
 	s.inherit(resolve(part, "").Meters)
 	s.keepsLimits = s.Action != wire.NoAction // an action erases nothing
 	return s

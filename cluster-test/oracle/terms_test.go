@@ -21,12 +21,13 @@ const step = 999 * time.Millisecond
 // A simulation writes only a few dozen overrides, so this test covers their rarer combinations.
 func TestTheCatalogHasTheOraclesTermsAfterRandomEdits(t *testing.T) {
 	seed := testutil.Seed(t)
-	for round := range testutil.SoakRounds(30, 1000) {
+	for round := range testutil.SoakRounds(60, 1000) {
 		rng := rand.New(rand.NewPCG(seed, round))
 		machine, model := catalogfsm.New(), NewCatalog()
+		format := pick[uint8](rng, termsFormat, repeatsFormat)
 		commands := []catalogfsm.Command{
 			{Init: &catalogfsm.Init{
-				ClusterID: "c", SlotMap: api.EvenSlotMap(1), Format: termsFormat, Secret: make([]byte, 16),
+				ClusterID: "c", SlotMap: api.EvenSlotMap(1), Format: format, Secret: make([]byte, 16),
 			}},
 			drawPolicyEdit(rng, "plans"), drawPolicyEdit(rng, "parts"),
 		}

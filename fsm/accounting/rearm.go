@@ -43,7 +43,7 @@ func (bk *Accounts) beginsPeriod(b *bucket.Bucket, i int) bool {
 	}
 	old := bk.store.SetAt(b.Place).Current()
 	j := old.IndexOf(b.Set.Names[i])
-	return j >= 0 && l.StartsToday(&old.Limits[j], b.At) && b.Levels[i].BeganPeriod()
+	return j >= 0 && l.StartsPeriod(&old.Limits[j], b.At, bk.store.Format) && b.Levels[i].BeganPeriod()
 }
 
 func (bk *Accounts) rearmIfGrown(b *bucket.Bucket, w *bucket.Warning) {

@@ -31,11 +31,11 @@ func (l *Limit) continues(old *Limit, at Moment) bool {
 
 // Convert translates a level of l into a level of another limit after a policy edit. Used tokens stay used:
 // if 2 of 10 are left and the burst becomes 5, a token bucket has a debt of 3, and a fixed window is empty until it
-// ends. v must already be advanced to the given moment.
-func (l *Limit) Convert(v Level, at Moment, to *Limit) Level {
+// ends. v must already be advanced to the given moment. format is the shard's.
+func (l *Limit) Convert(v Level, at Moment, to *Limit, format uint8) Level {
 	switch {
 	case to.cutsShort(l, &v, at):
-		return l.convertMoved(v, at, to)
+		return l.convertMoved(v, at, to, format)
 	case !to.continues(l, at) || l.CountsPermits():
 		used := min(max(l.Used(&v, at.Timestamp), 0), MaxBurst)
 		if to.Algorithm == wire.FirstUseWindow && used > 0 {

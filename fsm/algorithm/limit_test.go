@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/fsm/calendar"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -157,7 +158,7 @@ func TestUsedTokensStayUsedAfterAnEdit(t *testing.T) {
 		{"from a bucket to a sliding window", bucket, weighted, Level{Tokens: 7}, weightedLevel(0, 3, 0)},
 		{"half of the previous window counts", weighted, bucket, weightedLevel(4, 1, 0), Level{Tokens: 7}},
 	} {
-		wantLevel(t, tt.name, tt.from.Convert(tt.level, at, &tt.to), tt.want)
+		wantLevel(t, tt.name, tt.from.Convert(tt.level, at, &tt.to, header.Newest), tt.want)
 	}
 }
 

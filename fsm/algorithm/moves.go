@@ -4,10 +4,11 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/fsm/calendar"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // An edit can move the day on which a monthly window starts. The tokens that a key has used by then go on counting until their
-// own window would have ended, in whichever windows that takes. But if a plan begins a new period today, they no longer count.
+// own window would have ended, in whichever windows that takes. If a plan begins a new period, they no longer count.
 
 // move is what a level remembers of a window that such an edit has cut short. The zero value is none.
 type move struct {
@@ -54,11 +55,20 @@ func (l *Limit) cutsShort(old *Limit, v *Level, at Moment) bool {
 	return isMove && l.Calendar().WindowAt(at.Wall) != old.Calendar().WindowAt(at.Wall)
 }
 
-// StartsToday reports whether l is a plan's, and an edit from old moves its billing day to today.
-func (l *Limit) StartsToday(old *Limit, at Moment) bool {
-	today := calendar.Calendar{Length: calendar.Day, Zone: l.Zone}.Start(at.Wall)
+// retryDays is how many days after its billing day a plan can still begin a period. Billing services retry an event for
+// that long.
+const retryDays = 3
+
+// StartsPeriod reports whether l is a plan's, and an edit from old moves its billing day to today or, if the shard's
+// format allows it, to one of the last [retryDays] days.
+func (l *Limit) StartsPeriod(old *Limit, at Moment, format uint8) bool {
+	days := calendar.Calendar{Length: calendar.Day, Zone: l.Zone}
+	earliest := days.Start(at.Wall)
+	if formats.LateBillingDays.In(format) { // go back to a noon, because a day may have 23 or 25 hours
+		earliest = days.Start(ClampWall(earliest - retryDays*calendar.Day + calendar.Day/2))
+	}
 	isMove := l.isMovable && old.isMovable && l.LateDays != old.LateDays && !l.continues(old, at)
-	return l.IsOfPlan && isMove && l.Calendar().Start(at.Wall) >= today
+	return l.IsOfPlan && isMove && l.Calendar().Start(at.Wall) >= earliest
 }
 
 // BeganPeriod reports whether the latest move of v has begun a new period.
@@ -70,7 +80,7 @@ func (ms moves) have(w calendar.Window) bool {
 }
 
 // convertMoved is [Limit.Convert] for a limit whose current window is another one. A debt stays one, also that of takes that wait.
-func (l *Limit) convertMoved(v Level, at Moment, to *Limit) Level {
+func (l *Limit) convertMoved(v Level, at Moment, to *Limit, format uint8) Level {
 	debt := max(0, -v.Tokens)
 	cut := move{from: l.Calendar().Start(at.Wall), at: max(1, at.Wall), until: l.Calendar().WindowAt(at.Wall).End}
 	cut.from = max(cut.from, v.moves.lastAt())
@@ -78,7 +88,7 @@ func (l *Limit) convertMoved(v Level, at Moment, to *Limit) Level {
 
 	moved := to.Fresh(at)
 	returns := !l.IsOfPlan && v.moves.have(to.Calendar().WindowAt(at.Wall)) // as after a trial, to a period that has begun already
-	if to.StartsToday(l, at) && !returns {
+	if to.StartsPeriod(l, at, format) && !returns {
 		moved.moves = moves{{at: cut.at}} // nothing before it counts, even if the clock is set back
 	} else {
 		moved.moves = slices.DeleteFunc(append(moves{cut}, v.moves...), func(m move) bool { return m.until <= at.Wall })

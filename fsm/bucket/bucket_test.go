@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/fsm/holds"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -32,10 +33,11 @@ func TestAnEditKeepsWhatLimitsOfTheSameNameHaveUsed(t *testing.T) {
 	b := newBucket(wire.LimitSet{Revision: 2, Limits: []wire.Limit{tokens("a", 10), tokens("b", 10)}})
 	decide(View{Bucket: b}, Ask{Price: Uniform(4)})
 
-	b.Adopt(editionOf(wire.LimitSet{Revision: 1, Limits: []wire.Limit{tokens("a", 99)}}))
+	b.Adopt(editionOf(wire.LimitSet{Revision: 1, Limits: []wire.Limit{tokens("a", 99)}}), header.Newest)
 	testutil.Equal(t, "edit by an older revision", b.Edit, Unedited)
 
-	b.Adopt(editionOf(wire.LimitSet{Revision: 3, Limits: []wire.Limit{tokens("new", 7), tokens("a", 20)}}))
+	newer := editionOf(wire.LimitSet{Revision: 3, Limits: []wire.Limit{tokens("new", 7), tokens("a", 20)}})
+	b.Adopt(newer, header.Newest)
 	testutil.Equal(t, "edit by a newer revision", b.Edit, Renumbered)
 	testutil.Equal(t, "tokens left", [2]int64{b.Left(0), b.Left(1)}, [2]int64{7, 16})
 }

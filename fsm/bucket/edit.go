@@ -18,7 +18,7 @@ const (
 	Renumbered          // see [Set.ChangesNumbersOf]
 )
 
-// Adopt switches b to the limits of e. b must already be advanced.
+// Adopt switches b to the limits of e. b must already be advanced. format is the shard's.
 //
 // If an operation's limits differ from the bucket's, the policy has been edited. Then:
 //
@@ -31,7 +31,7 @@ const (
 //   - The result is stored even if the operation is denied, but not after an error.
 //
 // Buckets that get no operation are switched by their leader; see switches.go in package fsm.
-func (b *Bucket) Adopt(e Edition) {
+func (b *Bucket) Adopt(e Edition, format uint8) {
 	if b.Edition == e || b.Revision > e.Revision {
 		return
 	}
@@ -43,7 +43,7 @@ func (b *Bucket) Adopt(e Edition) {
 	}
 	old := *b
 	for i := range s.Limits {
-		b.Levels[i] = old.ConvertedLevel(s, i)
+		b.Levels[i] = old.ConvertedLevel(s, i, format)
 	}
 	b.Edition = e
 	if s.Meters != nil || s.Keeps != nil || old.Set.Keeps != nil || old.Set.Billed != 0 {
@@ -56,12 +56,12 @@ func (b *Bucket) Adopt(e Edition) {
 }
 
 // ConvertedLevel returns the level that limit i of s would have if b adopted s.
-func (b *Bucket) ConvertedLevel(s *Set, i int) algorithm.Level {
+func (b *Bucket) ConvertedLevel(s *Set, i int, format uint8) algorithm.Level {
 	j := b.Set.IndexOf(s.Names[i])
 	if j < 0 || b.Set.Closed.Has(j) && !isSameKind(&b.Set.Limits[j], &s.Limits[i]) { // only its parked level has refilled
 		return s.Limits[i].Fresh(b.At)
 	}
-	return b.Set.Limits[j].Convert(b.Levels[j], b.At, &s.Limits[i])
+	return b.Set.Limits[j].Convert(b.Levels[j], b.At, &s.Limits[i], format)
 }
 
 // Upgrade gives a stored bucket the rules of the shard's format. now is any moment, for its time of day.
@@ -92,7 +92,7 @@ func (s *Set) ChangesNumbersOf(old *Set) bool {
 	}
 	for i, name := range s.Names {
 		l, j := &s.Limits[i], old.IndexOf(name)
-		if j < 0 && l.IsMovable() && l.IsOfPlan { // a parked level may begin a new period, but only today
+		if j < 0 && l.IsMovable() && l.IsOfPlan { // a parked level may begin a new period, but only for a few days
 			return true
 		} else if j < 0 {
 			continue

@@ -45,6 +45,6 @@ func (b *Bucket) JoinPool(from *Bucket) {
 		return
 	}
 	for i := s.KeyLimits; i < len(s.Limits); i++ {
-		b.Levels[i] = from.ConvertedLevel(s, i)
+		b.Levels[i] = from.ConvertedLevel(s, i, s.Format) // later formats differ only for a plan's limits
 	}
 }

@@ -3,6 +3,7 @@ package catalogfsm
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"unique"
 
 	"github.com/rlstore/rlstore/api"
@@ -12,7 +13,8 @@ import (
 
 // A key's limits start from the narrowest of its targets that has a plan or a trial, or else from the policy. The
 // changes of that target and of each narrower one then apply, contract first. The narrowest target with more than
-// boosts decides between allow, deny and limits, except that a boost applies under a wider allow.
+// boosts decides between allow, deny and limits, except that a boost applies under a wider allow. If
+// that leaves the key with limits, a deny on its tag still applies.
 
 // basis is all that a key's limits depend on. Keys with the same basis share a limit set.
 type basis struct {
@@ -87,7 +89,7 @@ func (p *Policy) readAfter(until int64, key string, narrowest *override) (r read
 	hasEnded := func(layer *override) bool { return layer.until != 0 && layer.until <= until }
 	add := func(stack *override) (isComplete bool) {
 		if until != 0 {
-			stack = stack.after(p.wholeDoc(), hasEnded)
+			stack = stack.after(p, hasEnded)
 		}
 		p.addStack(&r, key, stack)
 		return r.hasBase
@@ -95,7 +97,31 @@ func (p *Policy) readAfter(until int64, key string, narrowest *override) (r read
 	if narrowest != nil && !add(narrowest) {
 		p.overrides.matchGroup(key, func(wider *override) bool { return wider != narrowest && add(wider) })
 	}
+	if r.action != "" {
+		return r
+	}
+	if deny := p.tagDeny(key, hasEnded); deny != nil {
+		r.action = api.ActionDeny
+		r.until = earlier(r.until, deny.until)
+		r.expires = earlier(r.expires, deny.expires)
+	}
 	return r
+}
+
+// tagDeny returns the deny that suspends the tag with which a key starts, or nil. It skips the layers that have ended.
+func (p *Policy) tagDeny(key string, hasEnded func(*override) bool) *override {
+	if !formats.TagDenies.In(p.format) || !strings.HasPrefix(key, "{") {
+		return nil
+	}
+	end := strings.IndexByte(key, '}')
+	if end < 2 { // a tag isn't empty
+		return nil
+	}
+	top := p.overrides.patterns.get(key[:end+1]).find(func(layer *override) bool { return !hasEnded(layer) })
+	if top == nil || top.action() != api.ActionDeny {
+		return nil
+	}
+	return top
 }
 
 // addStack adds the layers of the next wider target to r. stack may be nil.

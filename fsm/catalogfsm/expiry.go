@@ -82,7 +82,7 @@ func (cmd *Expire) apply(v *View, now uint64) *Result {
 	maps.DeleteFunc(v.tokens, func(_ [32]byte, t *Token) bool { return t.Expired(now) })
 	hasEnded := func(layer *override) bool { return layer.hasEnded(cmd.Clock, now) }
 	for _, old := range v.expiring.from("") {
-		unexpired := func(o *override) *override { return o.after(&old.Doc, hasEnded) }
+		unexpired := func(o *override) *override { return o.after(old, hasEnded) }
 		expired := old.expired(now)
 		if len(expired) == 0 {
 			break

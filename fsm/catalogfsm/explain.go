@@ -52,6 +52,7 @@ func (p *Policy) ExplainLayers(key string, anonymous bool, now uint64, out *api.
 	})
 	out.Terms = inherited(limits)
 
+	tagDeny := p.tagDeny(key, func(*override) bool { return false })
 	var seen reading // of the narrower targets
 	for stack := range p.overrides.matching(key) {
 		hasBase := seen.hasBase
@@ -59,6 +60,8 @@ func (p *Policy) ExplainLayers(key string, anonymous bool, now uint64, out *api.
 			shown := api.Layer{Override: layer.toAPI(now), Hidden: seen.hasBase}
 			shown.Override.Then = nil
 			switch rank := layer.rank(); {
+			case layer == tagDeny && r.action == api.ActionDeny:
+				shown.Hidden = false
 			case shown.Hidden:
 			case rank == actionRank:
 				shown.Hidden = seen.isDecided || layer != stack || r.action != layer.action()

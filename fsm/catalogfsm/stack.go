@@ -103,14 +103,15 @@ func (o *override) find(matches func(*override) bool) *override {
 }
 
 // after returns what is left of a stack of the policy p when some layers end. The contract ends with its plan, unless
-// the successor is the same plan and isn't empty.
-func (o *override) after(p *api.Policy, hasEnded func(*override) bool) *override {
+// the successor is the same plan. In format 11, an empty one ends it too.
+func (o *override) after(p *Policy, hasEnded func(*override) bool) *override {
 	endsContract := false
 	if o.find(func(layer *override) bool { return layer.rank() == contractRank }) != nil {
 		plan := o.find(func(layer *override) bool { return layer.rank() == planRank })
 		if plan != nil && plan.then != nil && hasEnded(plan) {
 			next := plan.then.assignment().Plan
-			endsContract = next != plan.assignment().Plan || len(p.Plans[next]) == 0
+			cancels := len(p.wholeDoc().Plans[next]) == 0 && !formats.RepeatedPlans.In(p.format)
+			endsContract = next != plan.assignment().Plan || cancels
 		}
 	}
 	return o.only(func(layer *override) bool {

@@ -7,20 +7,23 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policy/describe"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
-// These are the rules of format 11 for everything but bans. A write sets one kind of layer:
+// These are the rules from format 11 on, for everything but bans. A write sets one kind of layer:
 //
 //	write                  effect                            also ends
 //	another plan           sets the plan                     contract, trial, successor, allow, deny
-//	the same plan          keeps the plan                    trial, successor, allow, deny
-//	an empty plan          cancels                           every other layer
+//	the same plan          keeps the plan                    successor, allow, deny
+//	another, empty plan    cancels                           every other layer
 //	a plan with then       as the first two, with successor  see [override.after]
 //	a temporary plan       replaces the trial                allow, deny
 //	limits                 adds them to the contract         allow, deny
 //	temporary limits       replaces those limits' boosts     nothing
 //	an action              covers the other layers           see [draft.putAction]
 //	an entry of a file     sets exactly that layer           what else a file has set; with another plan, the contract
+//
+// In format 11, the same plan also ends the trial, and cancels if it is empty.
 
 // draft is the stack of one target during an edit.
 type draft struct {
@@ -167,17 +170,27 @@ func (d *draft) putAction(doc api.Override, expires uint64) {
 
 func (d *draft) putPlan(doc api.Override, expires uint64) {
 	p := d.policy
-	namesDay := doc.StartsOn != 0 || doc.Then != nil && doc.Then.StartsOn != 0
-	keepBillingDay(&doc, p.billingDay(d.id))
+	ownDay := doc.StartsOn
+	namesDay := ownDay != 0 || doc.Then != nil && doc.Then.StartsOn != 0
 	isTrial := expires != 0 && doc.Then == nil
+	old := d.first(planRank).assignment()
+	isRepeat := formats.RepeatedPlans.In(p.format) && !isTrial && old.Plan == doc.Plan
+	if isRepeat { // the layers above stay, and so the plan must not take over their day
+		keepBillingDay(&doc, old.StartsOn)
+	} else {
+		keepBillingDay(&doc, p.billingDay(d.id))
+	}
 	switch isEmpty := len(p.Doc.Plans[doc.Plan]) == 0; {
 	case doc.FromFile:
 		d.dropRanks(planRank)
 	case isTrial:
 		d.dropRanks(actionRank, trialRank)
+	case isRepeat:
+		d.dropRanks(actionRank, planRank)
+		d.moveTrialTo(ownDay)
 	case isEmpty && expires == 0:
 		d.layers = nil
-	case d.first(planRank).assignment().Plan == doc.Plan:
+	case old.Plan == doc.Plan:
 		d.dropRanks(actionRank, trialRank, planRank)
 	default:
 		d.dropRanks(actionRank, trialRank, contractRank, planRank)
@@ -204,6 +217,17 @@ func (d *draft) putPlan(doc api.Override, expires uint64) {
 		t.Kind = api.KindPlan
 	}
 	d.add(doc, expires, t).isSubscription = doc.Until != "" || doc.Then != nil
+}
+
+// moveTrialTo gives the trial a billing day, unless that is 0. Its old one would hide the plan's.
+func (d *draft) moveTrialTo(day int64) {
+	trial := d.first(trialRank)
+	if day == 0 || trial.assignment().Plan == "" { // an older list has its day in its limits
+		return
+	}
+	t := trial.terms.expand()
+	t.StartsOn = day
+	trial.terms = t.intern()
 }
 
 func (d *draft) putContract(doc api.Override) {

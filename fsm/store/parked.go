@@ -26,7 +26,7 @@ import (
 // Adopt is like [bucket.Bucket.Adopt], but new limits get their parked levels. It changes nothing in st.
 func (st *Store) Adopt(b *bucket.Bucket, e bucket.Edition) {
 	old, ages := b.Set, agesOf(b)
-	b.Adopt(e)
+	b.Adopt(e, st.Format)
 	if b.Set == old {
 		return
 	}
@@ -55,7 +55,7 @@ func (st *Store) Unpark(b *bucket.Bucket, old *bucket.Set) (changed bool) {
 			l.Forget(&b.Levels[i], ended, b.At, parked.At.Timestamp)
 		}
 		parked.Advance(b.At)
-		level := parked.ConvertedLevel(b.Set, i)
+		level := parked.ConvertedLevel(b.Set, i, st.Format)
 		more := l.Used(&level, b.At.Timestamp) - l.Used(&b.Levels[i], b.At.Timestamp)
 		winsTie := old != nil && old.IsClosed(b.Set.Names[i]) // a closed level has the same tokens, but not their debt
 		winsTie = winsTie || level.Age > 0                    // the edit would begin a first-use window anew

@@ -161,8 +161,9 @@ type LimitSet struct {
 	Action     Action  // of the key's override
 	Meters     []Meter // nil unless they differ from OwnMeters; see AllMeters
 
-	// HasPlansDay says that a plan which is no trial has chosen the day on which the months start. If it moves that to today, a new period
-	// begins with its whole allowance. It needs format 5, and is not in replies.
+	// HasPlansDay says that a plan which is no trial has chosen the day on which the months start. If it moves that
+	// to today, or from format 12 on to one of the last three days, a new period begins with its whole allowance. It
+	// needs format 5, and is not in replies.
 	HasPlansDay bool `json:",omitempty"`
 
 	// KeepsLimits says that the action is a ban or has a ttl, so the limits are still the key's. It needs format 5, and is not in replies.

@@ -26,10 +26,13 @@ plans: {free: [], pro: [{name: month, rate: 500, overage: true}]}
 anonymous: {limits: [{name: second, rate: 1, per: 1s}, {name: day, rate: 50, per: 24h}]}`
 
 var (
-	keys    = []string{"a:1", "b", "10.1.2.3"}
-	targets = []string{"key: a:1", "key: a:1", "key: 'a:*'", "key: 'a*'", "key: 10.1.2.3", "network: 10.0.0.0/8"}
-	ends    = []string{"", ", ttl: 1h", ", ttl: 3h", ", ttl: 9h"}
-	terms   = []string{
+	keys    = []string{"a:1", "b", "10.1.2.3", "{t}k"}
+	targets = []string{
+		"key: a:1", "key: a:1", "key: 'a:*'", "key: 'a*'", "key: 10.1.2.3", "network: 10.0.0.0/8",
+		"key: '{t}k'", "key: '{t}k*'", "key: '{t}*'",
+	}
+	ends  = []string{"", ", ttl: 1h", ", ttl: 3h", ", ttl: 9h"}
+	terms = []string{
 		"action: allow", "action: deny", "action: ban",
 		"plan: free", "plan: pro", "plan: pro, starts_on: 17", "plan: pro, then: {plan: free}",
 		"limits: [{name: second, rate: 7, per: 1s}]", "limits: [{name: extra, rate: 7, per: 1m}]",
@@ -111,6 +114,10 @@ func (c *catalog) checkKey(key string) {
 			want = append(want, fmt.Sprint(l.Name, l.Overage))
 		}
 		c.agree("the limits of "+key+" in "+part.Name, got, want)
+	}
+	if set, _ := c.machine.View().LimitSet(p.Name); x.Ban == nil {
+		decider := cmp.Or(overrides.Decider(overrides.Stacks(x)), &api.Override{})
+		c.agree(key+" is denied", decider.Action == api.ActionDeny, set.ForKey(key).Action == wire.Deny)
 	}
 	list := c.policy().OverrideList("", 100, c.now)
 	for _, o := range list.Overrides {

@@ -2,6 +2,7 @@ package overrides
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
@@ -63,15 +64,30 @@ func Shape(p, part *api.Policy, stacks []*api.Override) []api.Limit {
 	return limits
 }
 
-// Decider returns the stack that decides between allow, deny and limits, or nil.
+// Decider returns the stack that decides between allow, deny and limits, or nil. It assumes format 12, in which a deny
+// on a tag also covers the keys that have their own plan or contract.
 func Decider(stacks []*api.Override) *api.Override {
-	for _, stack := range stacks {
-		if Find(stack, api.KindAction, api.KindTrial, api.KindContract, api.KindPlan) != nil {
-			return stack
+	for i, stack := range stacks {
+		if Find(stack, api.KindAction, api.KindTrial, api.KindContract, api.KindPlan) == nil {
+			continue
 		}
+		isExempt := stack.Action == api.ActionAllow && i == 0 // a narrower boost lifts an allow
+		if tag := slices.IndexFunc(stacks, DeniesTag); tag >= 0 && !isExempt && stack.Action != api.ActionDeny {
+			return stacks[tag]
+		}
+		return stack
 	}
 	return nil
 }
+
+// IsTag reports whether an id is a tag's pattern, such as {acme}*.
+func IsTag(id api.OverrideID) bool {
+	_, hasTwin := Twin(id)
+	return hasTwin && strings.HasSuffix(id.Key, "*")
+}
+
+// DeniesTag reports whether a write, or the top of a stack, is a deny on a tag.
+func DeniesTag(o *api.Override) bool { return o.Action == api.ActionDeny && IsTag(o.ID()) }
 
 // Twin returns the id of {acme} for that of {acme}*, and the reverse. ok is false for any other id.
 func Twin(id api.OverrideID) (twin api.OverrideID, ok bool) {

@@ -115,7 +115,7 @@ func TestAMoveOfTheBillingDay(t *testing.T) {
 			move(a, "plan", "pro", "starts_on", 5)
 			a.take(700)
 			a.advance(time.Second)
-			a.override("plan", "pro", "starts_on", 8)
+			a.override("plan", "pro", "starts_on", 6)
 			a.take(30)
 			a.goTo(time.February, 1)
 			a.wantLeft(4270)
@@ -127,12 +127,12 @@ func TestAMoveOfTheBillingDay(t *testing.T) {
 			for i := range 100 {
 				a.take(10)
 				a.advance(time.Second)
-				a.override("plan", "pro", "starts_on", 2+i%8)
+				a.override("plan", "pro", "starts_on", 2+i%5)
 			}
 			a.goTo(time.February, 1)
 			a.wantLeft(4000)
 			a.goTo(time.February, 4)
-			a.wantLeft(4000 + 3*130)
+			a.wantLeft(4000 + 3*200)
 		},
 		"and two more let no refund of a later window reach them": func(a account) {
 			move(a, "plan", "pro", "starts_on", 17)
@@ -211,7 +211,7 @@ func TestAMoveOfTheBillingDay(t *testing.T) {
 			a.wantWaitUntil(1, time.March, 28)
 		},
 		"outlasts another time zone": func(a account) {
-			move(a, "plan", "pro", "starts_on", 9)
+			move(a, "plan", "pro", "starts_on", 6)
 			a.take(1)
 			a.putPolicy(call[object](a.store, "GET /v1/policies/p", nil), "time_zone", "Europe/Berlin")
 			a.wantWaitUntil(1000, time.February, 1)

@@ -60,6 +60,9 @@ var widerTargets = map[string][]string{
 	"a*":          {"a*", "*"},
 	"ab*":         {"ab*", "a*", "*"},
 	"ab":          {"ab", "ab*", "a*", "*"},
+	"{t}*":        {"{t}*", "*"},
+	"{t}k*":       {"{t}k*", "{t}*", "*"},
+	"{t}k":        {"{t}k", "{t}k*", "{t}*", "*"},
 	"10.0.0.0/8":  {"10.0.0.0/8", "*"},
 	"10.1.0.0/16": {"10.1.0.0/16", "10.0.0.0/8", "*"},
 	"10.1.1.1":    {"10.1.1.1", "10.1.0.0/16", "10.0.0.0/8", "*"},
@@ -67,7 +70,7 @@ var widerTargets = map[string][]string{
 
 // keyOfTarget has a key for which each target is the narrowest.
 var keyOfTarget = map[string]string{
-	"*": "z", "a*": "a", "ab*": "abc", "ab": "ab",
+	"*": "z", "a*": "a", "ab*": "abc", "ab": "ab", "{t}*": "{t}", "{t}k*": "{t}k2", "{t}k": "{t}k",
 	"10.0.0.0/8": "10.2.0.1", "10.1.0.0/16": "10.1.0.1", "10.1.1.1": "10.1.1.1",
 }
 
@@ -111,10 +114,26 @@ func (m *termsModel) access(target string) string {
 	if slices.ContainsFunc(widerTargets[target], func(name string) bool { return m.targets[name].isBanned }) {
 		return "deny"
 	}
+	action := m.ownAction(target)
+	isTagged := slices.Contains(widerTargets[target], "{t}*")
+	if action == "" && isTagged && m.targets["{t}*"].action() == "deny" {
+		return "deny"
+	}
+	return action
+}
+
+func (l *layers) action() string {
+	if len(l.covers) == 0 {
+		return ""
+	}
+	return l.covers[len(l.covers)-1].action
+}
+
+// ownAction returns the action of the narrowest target with more than boosts.
+func (m *termsModel) ownAction(target string) string {
 	isBoosted := false
 	for _, l := range m.chain(target) {
-		if len(l.covers) > 0 {
-			action := l.covers[len(l.covers)-1].action
+		if action := l.action(); action != "" {
 			if action == "allow" && isBoosted {
 				return ""
 			}
@@ -229,13 +248,19 @@ func (m *termsModel) putPlan(target string, plan assigned) {
 	if plan.day != 0 {
 		l.forgetDay()
 	}
+	if plan.name == l.plan.name {
+		if plan.day != 0 && l.trial.name != "" {
+			l.trial.day = plan.day
+		}
+		plan.day = cmp.Or(plan.day, l.plan.day)
+		l.plan, l.covers = plan, nil
+		return
+	}
 	plan.day = cmp.Or(plan.day, m.day(target))
 	if plan.name == "free" && plan.end == 0 {
 		*l = layers{isBanned: l.isBanned}
 	}
-	if plan.name != l.plan.name {
-		l.endContract()
-	}
+	l.endContract()
 	l.plan, l.trial, l.covers = plan, assigned{}, nil
 }
 
@@ -361,7 +386,7 @@ func (l *layers) removeUnnamed() bool {
 
 func (l *layers) expire(now int) {
 	if l.plan.end == now {
-		if l.plan.successor != l.plan.name || l.plan.name == "free" {
+		if l.plan.successor != l.plan.name {
 			l.endContract()
 		}
 		l.plan = assigned{name: l.plan.successor, day: l.plan.day}

@@ -52,7 +52,8 @@ type lifecycle struct {
 
 func newLifecycle(t *testing.T, seed uint64) *lifecycle {
 	h := &lifecycle{store: newStore(t, header.Newest), Rand: rand.New(rand.NewPCG(seed, 0)), model: newTermsModel()}
-	h.targets = widerTargets[choose(h, "ab", "10.1.1.1")][:1+h.IntN(4)]
+	h.advance(2 * day) // on a billing day, a plan with until and then would give way to its successor immediately
+	h.targets = widerTargets[choose(h, "ab", "{t}k", "10.1.1.1")][:1+h.IntN(4)]
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("with TEST_SEED=%d:\n%s", seed, strings.Join(h.log, "\n"))
@@ -201,7 +202,7 @@ func (h *lifecycle) step() {
 }
 
 func (h *lifecycle) subscribe(target string) {
-	plan := assigned{name: h.drawPlan(), day: choose[int64](h, 0, 0, 17)}
+	plan := assigned{name: h.drawPlan(), day: choose[int64](h, 0, 0, 17, 19)}
 	if current := h.model.targets[target].plan.name; current != "" && h.IntN(3) == 0 {
 		plan.name = current
 	}

@@ -14,7 +14,7 @@ import (
 )
 
 // A key has the allowance of its plan, less the tokens whose own month has not ended. No move of its billing day gives it
-// more or less, except that of a permanent plan to today.
+// more or less, except that of a permanent plan to today or one of the last three days.
 func TestAKeyGetsItsAllowanceThroughMovesOfItsBillingDay(t *testing.T) {
 	first := testutil.Seed(t)
 	for seed := first; seed < first+3**seeds; seed++ {
@@ -160,13 +160,17 @@ func (s *subscriber) follow(old subscription) {
 	if now.day == old.day {
 		return
 	}
-	beganToday := func(m *month) bool { return m.included > 0 && m.end.Day() == now.day }
-	returns := !old.ends.IsZero() && slices.ContainsFunc(s.months, beganToday)
-	if now.ends.IsZero() && now.day == s.now.Day() && !returns {
+	hasBegun := func(m *month) bool { return m.included > 0 && m.end.Day() == now.day }
+	returns := !old.ends.IsZero() && slices.ContainsFunc(s.months, hasBegun)
+	isRecent := slices.ContainsFunc([]int{0, 1, 2, 3}, func(late int) bool { return s.daysAgo(late) == now.day })
+	if now.ends.IsZero() && isRecent && !returns {
 		s.months = nil
 	}
 	s.beginMonth()
 }
+
+// daysAgo returns the day of the month some days before today.
+func (s *subscriber) daysAgo(days int) int { return s.now.AddDate(0, 0, -days).Day() }
 
 // pass moves the clock. It stops at the end of a trial, as a leader would.
 func (s *subscriber) pass(d time.Duration) {
@@ -196,15 +200,21 @@ func (s *subscriber) passDays() {
 func (s *subscriber) changePlan() {
 	old, next := s.current(), subscription{plan: []string{"free", "pro", "max"}[s.IntN(3)]}
 	write := object{"key": s.Key, "plan": next.plan}
-	day, isTrial := []int{0, min(28, s.now.Day()), 1 + s.IntN(28)}[s.IntN(3)], s.IntN(3) == 0
+	day, isTrial := []int{0, min(28, s.daysAgo(s.IntN(5))), 1 + s.IntN(28)}[s.IntN(3)], s.IntN(3) == 0
 	if next.day = old.day; day != 0 {
 		next.day, write["starts_on"] = day, day
 	}
-	if isTrial {
+	switch {
+	case isTrial:
 		ttl := time.Duration(1+s.IntN(20*24))*time.Hour + time.Second/2
 		next.ends, write["ttl"] = s.now.Add(ttl), ttl.String()
 		s.trial = next
-	} else {
+	case next.plan == s.permanent.plan:
+		s.permanent.day = cmp.Or(day, s.permanent.day)
+		if s.trial.plan != "" {
+			s.trial.day = cmp.Or(day, s.trial.day)
+		}
+	default:
 		s.permanent, s.trial = next, subscription{}
 	}
 	s.note("%s", asJSON(write))

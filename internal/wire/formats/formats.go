@@ -209,6 +209,17 @@ const (
 	BulkChanges Rule = 11
 )
 
+// Format 12, released with 0.18.0.
+const (
+	// RepeatedPlans: assigning the same plan again keeps the trial, the contract and the boosts, even if the plan is
+	// empty.
+	RepeatedPlans Rule = 12
+	// TagDenies: a deny on a tag also covers the keys that have their own plan, trial or contract.
+	TagDenies Rule = 12
+	// LateBillingDays: a plan also begins a new period if it moves the billing day to one of the last three days.
+	LateBillingDays Rule = 12
+)
+
 // In reports whether a format has the rule.
 func (r Rule) In(format uint8) bool { return format >= uint8(r) }
 

@@ -116,7 +116,8 @@ func noteNeighbors(changes []warnings.Change, stored []api.Override) {
 		if isMeant || o.Action == api.ActionDeny || bans.Covering(o) != nil {
 			continue
 		}
-		if deny := denied.Covering(o); deny != nil {
+		deny := denied.Covering(o)
+		if deny != nil && (o.Action == api.ActionAllow || !overrides.DeniesTag(deny)) {
 			changeOf[deny.ID()].Served = append(changeOf[deny.ID()].Served, o.ID().String())
 		}
 	}
