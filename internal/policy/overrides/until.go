@@ -1,6 +1,7 @@
 package overrides
 
 import (
+	"cmp"
 	"strconv"
 	"time"
 
@@ -20,6 +21,7 @@ type Calendar interface {
 }
 
 // ResolveUntil turns the until of a parsed write into that of a command, and gives it the ttl that is left until then.
+// If the write's period is already over, it assigns the next plan instead, and has no until.
 func ResolveUntil(p *api.Policy, o *api.Override, now time.Time, clockAdvice string, c Calendar) error {
 	zone, err := time.LoadLocation(p.TimeZone)
 	if err != nil { // only another version knew it
@@ -34,8 +36,13 @@ func ResolveUntil(p *api.Policy, o *api.Override, now time.Time, clockAdvice str
 		}
 	} else {
 		end, err = humantime.Parse(o.Until, zone) // the parser has checked it
-		if err == nil && o.Plan != "" && !c.HasEnd(o.ID(), end.UnixNano()) {
+		// An until that has passed may be a replay of an old event, so it is rejected below.
+		if err == nil && o.Plan != "" && end.After(now) && !c.HasEnd(o.ID(), end.UnixNano()) {
 			end = backToRenewal(o, now, end, c)
+			if !end.After(now) {
+				skipToSuccessor(o)
+				return nil
+			}
 		}
 	}
 	clock := ". The cluster's clock shows " + now.In(zone).Format(time.RFC3339) + clockAdvice
@@ -54,12 +61,21 @@ func ResolveUntil(p *api.Policy, o *api.Override, now time.Time, clockAdvice str
 	return nil
 }
 
-// backToRenewal returns the future renewal that the end of a plan follows closely, or else that end. A billing
+// skipToSuccessor turns the write of a plan with then into one of the next plan.
+func skipToSuccessor(o *api.Override) {
+	next := o.Then
+	o.Plan = next.Plan
+	o.StartsOn = cmp.Or(next.StartsOn, o.StartsOn)
+	o.Reason = next.Reason
+	o.Until, o.TTL, o.Then = "", 0, nil
+}
+
+// backToRenewal returns the renewal that the future end of a plan follows closely, or else that end. A billing
 // service's period ends at the time of the sign-up, and a plan that outlasted the renewal by those hours would get
-// another allowance.
+// another allowance. The renewal may have passed only if the plan has a successor.
 func backToRenewal(plan *api.Override, now, end time.Time, c Calendar) time.Time {
 	const maxLag = 24 * time.Hour
-	if !end.After(now) || end.Sub(now) > maxUntil+maxLag { // it will be rejected, and may not fit into an int64
+	if end.Sub(now) > maxUntil+maxLag { // it will be rejected, and may not fit into an int64
 		return end
 	}
 	next, ok := c.Renewal(*plan, end.UnixNano())
@@ -69,7 +85,8 @@ func backToRenewal(plan *api.Override, now, end time.Time, c Calendar) time.Time
 	afterNext, _ := c.Renewal(*plan, next)
 	lag := min(maxLag, time.Duration(afterNext-next)/5)
 	wall, _ := c.Renewal(*plan, end.Add(-lag).UnixNano())
-	if renewal := time.Unix(0, wall); renewal.Before(end) && renewal.After(now) {
+	renewal := time.Unix(0, wall)
+	if renewal.Before(end) && (renewal.After(now) || plan.Then != nil) {
 		return renewal
 	}
 	return end
