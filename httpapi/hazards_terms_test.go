@@ -14,13 +14,18 @@ func shopWith(old, next string) string { return "PUT  " + strings.Replace(shopPo
 
 func TestEditsThatWouldSurpriseACustomerNeedForce(t *testing.T) {
 	const (
-		extra  = `{"name":"extra","rate":5,"per":"1m"}`
-		capped = `"key":"k","limits":[{"name":"month","rate":900,"per":"month"}]`
-		boost  = `"key":"k","ttl":"1h",` + raiseBurst
+		extra   = `{"name":"extra","rate":5,"per":"1m"}`
+		capped  = `"key":"k","limits":[{"name":"month","rate":900,"per":"month"}]`
+		boost   = `"key":"k","ttl":"1h",` + raiseBurst
+		trial   = `"plan":"metered","ttl":"1h"`
+		leaving = trial + `,"then":{"plan":"free"}`
+		brief   = `"ttl":"1h",` + raiseBurst
 	)
 	key := func(fields string) string { return putFields(`"key":"k",` + fields) }
 	tag := func(fields string) string { return putFields(`"key":"{acme}*",` + fields) }
 	bill := func(fields string) string { return putFields(`"key":"{acme}",` + fields) }
+	member := func(fields string) string { return putFields(`"key":"{acme}k1",` + fields) }
+	burstWith := func(fields string) string { return `"limits":[{"name":"burst",` + fields + `}]` }
 	metered, pro, deny := key(`"plan":"metered"`), `"plan":"pro"`, `"action":"deny"`
 	slower, withOverage := shopWith(`"1s"`, `"1m"`), shopWith(`"keep":12`, `"keep":12,"overage":true`)
 	for name, c := range map[string]struct {
@@ -40,7 +45,32 @@ func TestEditsThatWouldSurpriseACustomerNeedForce(t *testing.T) {
 		"another period under a contract": {[]string{key(raiseBurst), slower}, "contract names it, in the override k"},
 		"a rename under a contract":       {[]string{key(raiseBurst), shopWith(`"burst",`, `"b",`)}, `limit "burst"`},
 		"another rate under a contract":   {[]string{key(raiseBurst), shopWith(`"rate":10,`, `"rate":11,`)}, ""},
-		"another period under a boost":    {[]string{putFields(boost), slower}, ""},
+		"another period under a boost":    {[]string{putFields(boost), slower}, "a boost or a contract names it"},
+		"another rate under a boost":      {[]string{putFields(boost), shopWith(`"rate":10,`, `"rate":11,`)}, ""},
+
+		"a trial under a suspension":    {[]string{key(pro), key(deny), key(trial)}, "in the billing service"},
+		"a contract under a suspension": {[]string{tag(pro), tag(deny), tag(raiseBurst)}, "--action deny"},
+		"a trial under a suspension with a downgrade": {[]string{key(leaving), key(deny),
+			key(trial)}, "the trial would lift the deny"},
+		"a trial under an exempted suspension": {[]string{key(pro), key(deny), key(`"action":"allow","ttl":"1h"`),
+			key(trial)}, "the trial would lift the deny"},
+		"a trial of a denied key of a paying tag": {[]string{tag(pro), member(deny), member(trial)}, "lift the deny"},
+		"a trial under a temporary deny":          {[]string{key(pro), key(deny + `,"ttl":"1h"`), key(trial)}, ""},
+		"a trial under a deny without a plan":     {[]string{key(deny), key(trial)}, ""},
+		"a file's contract under a suspension": {[]string{key(pro), key(deny),
+			key(`"from_file":true,` + raiseBurst)}, ""},
+		"a downgrade under a suspension": {[]string{key(pro), key(deny), key(leaving)}, ""},
+
+		"a raise for a key of a tag":        {[]string{tag(pro), member(raiseBurst)}, "give the contract to {acme}*"},
+		"a larger burst for a key of a tag": {[]string{tag(pro), member(burstWith(`"burst":5000`))}, "keep this raise"},
+		"a shorter period for a key of a tag": {[]string{tag(pro), member(burstWith(`"rate":5,"per":"1ms"`))},
+			"keep this raise"},
+		"a cap for a key of a tag":        {[]string{tag(pro), member(burstWith(`"rate":5`))}, ""},
+		"a boost for a key of a tag":      {[]string{tag(pro), member(brief)}, ""},
+		"a raise for a key with a plan":   {[]string{tag(pro), member(pro), member(raiseBurst)}, ""},
+		"a raise for a key of a free tag": {[]string{tag(raiseBurst), member(burstWith(`"rate":5000`))}, ""},
+		"a raise under another prefix":    {[]string{putFields(`"key":"k*",` + pro), key(raiseBurst)}, ""},
+		"a boost under the deny of a tag": {[]string{member(pro), tag(deny), member(brief)}, "no effect"},
 
 		"a boost under a deny":        {[]string{key(deny), putFields(boost)}, "--action deny"},
 		"a boost under an allow":      {[]string{key(`"action":"allow"`), putFields(boost)}, "--action allow"},

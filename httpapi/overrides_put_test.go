@@ -210,7 +210,7 @@ func TestOnlyRequestsForKindsGetNewFields(t *testing.T) {
 			}
 			s := openShop(t, newTestNode(t), shopPolicy)
 			s.write(`"key":"k*",`+raiseBurst, `"plan":"pro"`, closed[1:len(closed)-1], `"action":"ban"`,
-				`"action":"deny"`)
+				`"action":"allow"`)
 			r := s.edit(strings.Replace(request, "/v1/explain", "/v1/explain"+query, 1), query)
 			wantResponse(t, r, 200)
 			if query == "?include=kinds" {

@@ -31,6 +31,7 @@ func OfOverrides(stored Stored, put []api.Override, removed []api.OverrideID) (l
 			added = append(added, *o)
 		}
 		list = append(list, ofChanges(stored, o)...)
+		list = append(list, liftedSuspension(stored, o)...)
 	}
 	// A single write and a policy file mean to replace the exemption that they name, but a block list doesn't.
 	var ended []api.OverrideID

@@ -1,7 +1,9 @@
 package hazards
 
 import (
+	"cmp"
 	"slices"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
@@ -58,7 +60,7 @@ func ofChanges(stored Stored, o *api.Override) (list []Hazard) {
 	if isUnchanged {
 		return list
 	}
-	return append(list, hiddenBoost(stored, o, overrides.Decider(stacks))...)
+	return slices.Concat(list, outlivesTag(p, o, stacks), hiddenBoost(stored, o, overrides.Decider(stacks)))
 }
 
 // missesAnonymous reports whether o seems to be meant for anonymous callers, whose limits lack the one that a change
@@ -189,6 +191,61 @@ func hiddenBoost(stored Stored, o, decider *api.Override) []Hazard {
 		decider.ID(), describe.Layer(decider), describe.RemoveCommand(stored.Policy.Name, removal))}
 }
 
+// outlivesTag finds a contract that raises a limit for some keys of a tag that has a plan, because no cancellation
+// would end it. stacks match the keys of o. A contract for the key {acme} is left to [ofTwins].
+func outlivesTag(p *api.Policy, o *api.Override, stacks []*api.Override) []Hazard {
+	i := slices.IndexFunc(stacks, hasPlan)
+	if i < 0 || overrides.IsTemporary(o) {
+		return nil
+	}
+	tag := stacks[i].ID()
+	if twin, _ := overrides.Twin(tag); !overrides.IsTag(tag) || o.ID() == tag || o.ID() == twin {
+		return nil
+	}
+	usual := overrides.Shape(p, p, stacks[i:])
+	isRaised := func(next api.Limit) bool {
+		j := slices.IndexFunc(usual, hasName(next.Name))
+		return j >= 0 && isHigher(next, usual[j])
+	}
+	if !slices.ContainsFunc(policy.Apply(p, usual, o.Limits, nil), isRaised) {
+		return nil
+	}
+	return []Hazard{hazard("%s would keep this raise after the plan of %s has ended; give the contract to %[2]s, "+
+		"or add a ttl", o.ID(), tag)}
+}
+
+func hasPlan(stack *api.Override) bool { return overrides.Find(stack, api.KindPlan) != nil }
+
+// isHigher reports whether a limit allows more than another, at once or in the long run.
+func isHigher(a, b api.Limit) bool {
+	perHour := func(l api.Limit) float64 {
+		if l.Per == api.Month {
+			return float64(l.Rate) / (30 * 24)
+		}
+		return float64(l.Rate) / time.Duration(max(1, l.Per)).Hours()
+	}
+	return perHour(a) > perHour(b) || cmp.Or(a.Burst, a.Rate, a.Max) > cmp.Or(b.Burst, b.Rate, b.Max)
+}
+
+// liftedSuspension finds a trial or a contract that would end a permanent deny above a plan, which the customer would
+// then keep without paying. A file's entry ends only what a file has set.
+func liftedSuspension(stored Stored, o *api.Override) []Hazard {
+	kind, id := policy.KindOf(o), o.ID()
+	liftsDeny := kind == api.KindTrial || kind == api.KindContract && !o.FromFile
+	if !liftsDeny {
+		return nil
+	}
+	deny := overrides.Permanent(stored.own(id))
+	if deny == nil || deny.Action != api.ActionDeny || !slices.ContainsFunc(stored.Covering(id), hasPlan) {
+		return nil
+	}
+	removal := id
+	removal.Action = api.ActionDeny
+	return []Hazard{hazard("the %s would lift the deny of %s for good, so it would keep its plan without paying; "+
+		"give a grace period in the billing service instead, or to end the suspension first, run: %s",
+		kind, id, describe.RemoveCommand(stored.Policy.Name, removal))}
+}
+
 // ofTwins finds the writes that would give both {acme} and {acme}* a plan or a contract. The first would then hide the
 // second, and the customer's billing events would reach only some of its keys.
 func ofTwins(stored Stored, put []api.Override, removed []api.OverrideID) (list []Hazard) {
@@ -225,7 +282,7 @@ func removesTerms(stack *api.Override, removal api.OverrideID) bool {
 	})
 }
 
-// ofContracts finds the contracts that a policy edit would leave with a missing or an incomparable limit.
+// ofContracts finds the contracts and boosts that a policy edit would leave with a missing or an incomparable limit.
 func ofContracts(stored Stored, next *api.Policy) (list []Hazard) {
 	var altered []string
 	for a, b := stored.Policy, next; a != nil; a, b = policy.AnonymousPart(a), anonymousOrOwn(b) {
@@ -244,9 +301,7 @@ func ofContracts(stored Stored, next *api.Policy) (list []Hazard) {
 	holders := make([]tally, len(altered))
 	for stack := range stored.Overrides {
 		for i, name := range altered {
-			namesIt := func(o *api.Override) bool {
-				return policy.KindOf(o) == api.KindContract && slices.ContainsFunc(o.Limits, hasName(name))
-			}
+			namesIt := func(o *api.Override) bool { return slices.ContainsFunc(o.Limits, hasName(name)) }
 			if slices.ContainsFunc(overrides.Of(&stack), namesIt) {
 				holders[i].add(stack.ID())
 			}
@@ -255,7 +310,7 @@ func ofContracts(stored Stored, next *api.Policy) (list []Hazard) {
 	for i, name := range altered {
 		if holders[i].count > 0 {
 			list = append(list, hazard("the edit removes limit %q of policy %s, or changes its name, period or "+
-				"algorithm, but a contract names it, in %s; force the edit, and then replace those contracts",
+				"algorithm, but a boost or a contract names it, in %s; force the edit, and then replace those",
 				name, next.Name, &holders[i]))
 		}
 	}
