@@ -28,13 +28,13 @@ const (
 func TestTheExampleSellsAnAPIWhileANodeIsKilled(t *testing.T) {
 	s := startShop(t)
 
-	// The trial has 1,000 tokens. A short prompt reserves 100 for its answer, but pays less.
+	// The free plan has 1,000 tokens. A short prompt reserves 100 for its answer, but pays less.
 	s.ask("ann", 50, false, 200, `"tokens":100`)
 	s.ask("bob", 600, true, 200, `"tokens":700`)
 	s.awaitEmail("80% of your 1000 tokens")
 	s.ask("eve", 101, false, 429, "your org limit")
 	s.awaitEmail("100% of your 1000 tokens")
-	s.wantAccount("eve", "Plan: trial", "eve: 50000\n", "blue: 80000\n", "acme: 200, including 0 credits")
+	s.wantAccount("eve", "Plan: free", "eve: 50000\n", "blue: 80000\n", "acme: 200, including 0 credits")
 
 	s.changePlan("starter")
 	s.wantAccount("ann", "Plan: starter", "ann: 49900\n", "red: 79200\n", "acme: 9200,")
@@ -96,16 +96,19 @@ func TestTheExampleSellsAnAPIWhileANodeIsKilled(t *testing.T) {
 	s.ask("eve", 1, false, 200, `"tokens":2`)
 	testutil.EventuallyOK(t, "the downgrade is set", func() error {
 		until := time.Now().Add(2 * time.Second).Format(time.RFC3339Nano)
-		return s.try("billing", "PUT /billing/acme/plan", `{"plan":"pro","then":"starter","until":"`+until+`"}`, 200, "pro")
+		return s.subscribe(`{"status":"active","plan":"pro","nextPlan":"starter","periodEnd":"` + until + `"}`)
 	})
 	testutil.EventuallyOK(t, "the plan ends", func() error { return s.try("eve", "GET /account", "", 200, "Plan: starter") })
+	testutil.EventuallyOK(t, "a payment fails", func() error { return s.subscribe(`{"status":"past_due"}`) })
+	s.ask("eve", 1, false, 403, "suspended")
 
 	s.want("nobody", "POST /ask", `{"prompt":"x"}`, 401, "API key")
 	s.want("ann", "POST /ask", `{}`, 400, "prompt")
 	s.want("ann", "POST /billing/acme/payments", payment, 401, "secret")
 	s.want("ann", "POST /warnings", `{}`, 400, "")
 	s.want("billing", "POST /billing/acme/payments", `{"id":"pay_1","tokens":1}`, 400, "request-id-reused")
-	s.want("billing", "PUT /billing/acme/plan", `{"plan":"gold"}`, 400, "not_applied")
+	s.want("billing", "PUT /billing/acme/subscription", `{"status":"active","plan":"gold"}`, 204, "")
+	s.want("billing", "POST /billing/acme/events", "", 400, "not_applied")
 }
 
 // A shop is the running example.
@@ -151,6 +154,7 @@ func startShop(t *testing.T) *shop {
 	log, err := os.Create(s.log)
 	testutil.Must(t, err)
 	defer log.Close()
+	write("sync.mjs", testutil.ReadFile(t, exampleDir+"sync.mjs"))
 	server := exec.CommandContext(t.Context(), "node", write("server.mjs", testutil.ReadFile(t, exampleDir+"server.mjs")))
 	server.Env, server.Stdout, server.Stderr = append(os.Environ(), env...), log, log
 	testutil.Must(t, server.Start())
@@ -210,8 +214,15 @@ func (s *shop) edit(route, body string, status int, text string) {
 	testutil.EventuallyOK(s.t, route+" succeeds", func() error { return s.try("billing", route, body, status, text) })
 }
 
+// subscribe changes the subscription in the example's billing service, and sends an event.
+func (s *shop) subscribe(subscription string) error {
+	s.want("billing", "PUT /billing/acme/subscription", subscription, 204, "")
+	return s.try("billing", "POST /billing/acme/events", "", 204, "")
+}
+
 func (s *shop) changePlan(plan string) {
-	s.edit("PUT /billing/acme/plan", fmt.Sprintf(`{"plan":%q}`, plan), 200, plan)
+	subscription := fmt.Sprintf(`{"status":"active","plan":%q}`, plan)
+	testutil.EventuallyOK(s.t, "the plan is "+plan, func() error { return s.subscribe(subscription) })
 }
 
 func (s *shop) awaitEmail(text string) {

@@ -4,6 +4,7 @@ limits:
   - {name: month, algorithm: fixed_window, rate: 1000, per: month, keep: 12, credits: true, warn_at: [80%, 100%]}
   - {name: running, algorithm: concurrency, max: 5, headroom: 20%} # batch jobs leave a fifth free
 plans:
+  free: []
   starter: [{name: month, rate: 10000}]
   pro: [{name: month, rate: 100000}, {name: running, max: 20}]
   scale: [{name: month, rate: 1000000}, {name: running, max: 100}]
@@ -16,3 +17,8 @@ limits:
 name: user
 limits:
   - {name: month, algorithm: fixed_window, rate: 50000, per: month, keep: 12}
+---
+# Runs one sync per organization at a time, across all servers.
+name: billing-sync
+limits:
+  - {algorithm: concurrency, max: 1}

@@ -2,6 +2,7 @@
 // number of these servers. See README.md to try it.
 import express from "express";
 import { Client, DeniedError, hashed, RlstoreError, verifyWebhook } from "rlstore";
+import { sync } from "./sync.mjs";
 
 const {
   RLSTORE_ENDPOINTS = "http://127.0.0.1:8101,http://127.0.0.1:8102,http://127.0.0.1:8103",
@@ -12,7 +13,7 @@ if (!WEBHOOK_SECRET || !BILLING_SECRET) throw new Error("set WEBHOOK_SECRET and 
 const MAX_ANSWER = 100; // tokens
 const CENTS_PER_TOKEN = 2; // of overage
 
-// Replace these three with your sign-in, your model and your mail service. Here, each character is a token.
+// Replace these with your sign-in, your model, your mail service and your billing service. Each character is a token.
 const usersByApiKey = new Map([
   ["ann-secret", { org: "acme", team: "red", name: "ann" }],
   ["bob-secret", { org: "acme", team: "red", name: "bob" }],
@@ -20,6 +21,8 @@ const usersByApiKey = new Map([
 ]);
 const askModel = async (prompt) => prompt.toUpperCase().slice(0, MAX_ANSWER);
 const sendEmail = async ({ to, text, idempotencyKey }) => console.log(`email ${idempotencyKey} to ${to}: ${text}`);
+const subscriptions = new Map();
+const billing = { subscription: async (org) => subscriptions.get(org) };
 
 const client = new Client({ endpoints: RLSTORE_ENDPOINTS.split(","), token: RLSTORE_TOKEN, timeoutMs: 20_000 });
 const app = express();
@@ -51,7 +54,7 @@ app.get("/account", signIn, async ({ user }, response) => {
   const subscription = await client.getPlan("org", keyOf(user.org));
   const { budgets: [own, team, org] } = await client.peek("user", user.key, { also: user.also });
   const left = (budget) => budget.limits.find((limit) => limit.name === "month").remaining;
-  response.type("text").send(`Plan: ${subscription?.plan ?? "trial"}
+  response.type("text").send(`Plan: ${subscription?.plan ?? "free"}
 Tokens left this month
   ${user.name}: ${left(own)}
   team ${user.team}: ${left(team)}
@@ -65,13 +68,22 @@ app.use("/billing", express.json(), (request, response, next) => {
   response.status(401).json({ error: "wrong billing secret" });
 });
 
-// The new plan applies immediately, and the organization's usage this month still counts.
-// With `until` (a time or "renewal"), the plan expires automatically. The old plan then resumes or, after a downgrade,
-// the plan in `then` starts.
-app.put("/billing/:org/plan", async ({ params, body }, response) => {
-  const { plan } = await client.setPlan("org", keyOf(params.org), body?.plan, { until: body?.until, then: body?.then });
-  response.json({ plan });
+// This route stands in for the billing service's checkout. The guide maps these fields to those of Stripe.
+app.put("/billing/:org/subscription", ({ params, body }, response) => {
+  subscriptions.set(params.org, { ...body, periodEnd: new Date(body?.periodEnd) });
+  response.sendStatus(204);
 });
+
+// Events arrive twice, late and out of order, so only their customer counts. The service retries after an error.
+app.post("/billing/:org/events", async ({ params }, response) => {
+  await sync(client, billing, params.org);
+  response.sendStatus(204);
+});
+
+// A daily run repairs whatever a lost event has left behind.
+setInterval(async () => {
+  for (const org of subscriptions.keys()) await sync(client, billing, org).catch(console.error);
+}, 86_400_000).unref();
 
 // A ban stays until it is lifted, even if the subscription sends its plan again.
 app.put("/billing/:org/ban", async ({ params, body }, response) => {

@@ -50,8 +50,8 @@ func newOverrideSet(a *cli.App) *cobra.Command {
 and temporary boosts. An allow, deny or ban covers all of this and erases nothing. This command
 writes one layer, and says which others that has ended.
 
-  --plan            Assigns one of the policy's plans, and ends a trial, an allow and a deny.
-                    Another plan also ends the contract, and an empty one the boosts too.
+  --plan            Assigns one of the policy's plans, and ends an allow and a deny. Another plan
+                    also ends the trial and the contract, and if it is empty, the boosts too.
   --plan --ttl      Starts a trial, and ends an allow and a deny. With --then, it sets the plan and
                     its successor instead. To downgrade after the paid period, use --until renewal.
   --limit           Adds to the contract, and ends an allow and a deny.
