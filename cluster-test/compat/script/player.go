@@ -132,12 +132,12 @@ func (p *Player) apply(m *machine, s *Step) error {
 	for _, event := range applied.Events {
 		p.addJSON("event", event)
 	}
-	p.addJSON("stats", m.Stats())
+	p.addJSON("stats", statsOf(m))
 	p.printf("must sync", "%t", fsm.MustSync(s.Data))
 	if f := applied.Forked; f != nil {
 		p.adopt(s.Into, f.Machine, f.Child, m.callerMemory)
 		p.addJSON("fork", f.Fork)
-		p.addJSON("stats of the child", f.Machine.Stats())
+		p.addJSON("stats of the child", statsOf(f.Machine))
 	}
 	return nil
 }
@@ -163,7 +163,7 @@ func (p *Player) write(c *fsm.Capture) ([]byte, error) {
 
 func (p *Player) load(m *machine, snapshot []byte) error {
 	err := m.LoadSnapshot(bytes.NewReader(snapshot))
-	p.addJSON("stats", m.Stats())
+	p.addJSON("stats", statsOf(m))
 	return err
 }
 
@@ -181,16 +181,16 @@ func (p *Player) passTime(m *machine, s *Step) error {
 		changes = append(changes, c.decode())
 	}
 	err := m.PassTime(changes, s.Wall)
-	p.addJSON("stats", m.Stats())
+	p.addJSON("stats", statsOf(m))
 	return err
 }
 
 func (p *Player) reassign(m *machine, s *Step) error {
 	children, err := m.Reassign(ShardsBySlot(s.Routes), s.Version)
-	p.addJSON("stats", m.Stats())
+	p.addJSON("stats", statsOf(m))
 	for _, shard := range slices.Sorted(maps.Keys(children)) {
 		child := p.adopt(s.Into+int(shard), children[shard], shard, m.callerMemory)
-		p.addJSON(fmt.Sprint("stats of child ", shard), child.Stats())
+		p.addJSON(fmt.Sprint("stats of child ", shard), statsOf(child))
 	}
 	return err
 }
@@ -238,3 +238,10 @@ func (o observer) SweptParked(set []byte, key string) {
 func (o observer) Erased(offset uint32) { o.p.printf("erased", "operation %d", offset) }
 
 func (o observer) Overflowed(offset uint32) { o.p.printf("overflowed", "operation %d", offset) }
+
+// statsOf leaves out the size of the tables, which includes deleted records and so depends on the layout in memory.
+func statsOf(m *fsm.Machine) fsm.Stats {
+	stats := m.Stats()
+	stats.TableBytes = 0
+	return stats
+}
