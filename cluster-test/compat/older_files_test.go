@@ -38,8 +38,8 @@ func applyOlderFiles(t *testing.T, n *process.Node) {
 	mustCommand(t, n, "policy", "override", "set", "two", "vip", "--limit=rate=5000,per=1s")
 }
 
-// checkOlderFiles checks that the files still match their lists, and that adopting a list doesn't bring back the limits
-// which it omits.
+// checkOlderFiles checks that the files still match their lists, and that an export doesn't bring back the limits
+// which a list omits.
 func checkOlderFiles(t *testing.T, n *process.Node) {
 	for _, text := range []string{entriesFile, beneathFile} {
 		mustCommand(t, n, "policy", "diff", fileWith(t, text))
@@ -50,8 +50,7 @@ func checkOlderFiles(t *testing.T, n *process.Node) {
 	testutil.Contains(t, "the output", shop, "unchanged")
 
 	saved := fileWith(t, mustCommand(t, n, "policy", "get", "two", "--overrides"))
-	_, err := run("", n.Bin, "policy", "apply", saved, "--endpoints="+n.URL())
-	testutil.Contains(t, "the refusal", fmt.Sprint(err), "that omit a and b")
+	mustCommand(t, n, "policy", "apply", saved)
 	mustCommand(t, n, "take", "two", "vip", "5000")
 }
 

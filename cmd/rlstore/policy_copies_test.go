@@ -214,3 +214,14 @@ func TestDiffReportsOutdatedTimeZoneRules(t *testing.T) {
 	_, _, stderr := s.run("{"+doc+"}", "diff -f -")
 	testutil.Equal(t, "the warnings after apply", stderr, "")
 }
+
+func TestADenyOfATagWarnsAboutKeysWithPlansUntilTheClusterIsFinalized(t *testing.T) {
+	t.Parallel()
+	for _, format := range []uint8{formats.TagDenies.Since() - 1, formats.TagDenies.Since()} {
+		s := newAgedStore(t, format)
+		s.mustRun("{name: api, "+soldLimits+", "+soldPlans+"}", "apply -f -")
+		s.mustRun("", "override set api {acme}k --plan pro")
+		_, _, stderr := s.run("", "override set api --tag acme --action deny")
+		testutil.Equal(t, "a warning in "+stderr, strings.Contains(stderr, "doesn't cover"), !formats.TagDenies.In(format))
+	}
+}

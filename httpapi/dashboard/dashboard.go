@@ -55,6 +55,7 @@ func Wrap(next http.Handler, search SearchUsage, g *guard.Guard, keyLength int) 
 	routes.HandleFunc("/ui/login", d.login)
 	routes.HandleFunc("POST /ui/logout", logout)
 	sameOrigin := http.NewCrossOriginProtection()
+	sameOrigin.AddInsecureBypassPattern("POST /ui/find") // it only reads, like a link
 	sameOrigin.SetDenyHandler(http.HandlerFunc(d.refuseOrigin))
 	pages := http.MaxBytesHandler(sameOrigin.Handler(routes), maxFormBytes)
 

@@ -99,4 +99,6 @@ func TestAProxyThatReplacesTheHostGetsAdvice(t *testing.T) {
 	testutil.Contains(t, "the page", textOf(page), origin, "proxy_set_header Host $http_host")
 	resp, _ = f.send("POST /ui/login", form, "Origin", origin, "Host", "limits.example")
 	testutil.Equal(t, "the status with that header", resp.StatusCode, http.StatusSeeOther)
+	resp, _ = f.send("POST /ui/find?in=usage", "policy=api", "Origin", origin)
+	testutil.Equal(t, "the status of a filter, which only reads", resp.StatusCode, http.StatusSeeOther)
 }

@@ -10,7 +10,8 @@ import (
 func TestThisVersionAndTheLastReleaseUnderstandEachOther(t *testing.T) {
 	const replica = `{"id": 1, "term": 2, "leader": "n2#5123421f", "commit": 9, "applied": 8, "replaying": true, "command": 7,
 		"serving": true, "stamp": 6, "stamp_age": 5, "lost": true, "repairing": true, "unsure": true,
-		"incomplete": true, "slow_disk": true, "unconfirmed_ns": 4, "voters": ["n2#5123421f"], "nonvoters": ["n1#c3122380"]}`
+		"incomplete": true, "prepares_fork": true, "slow_disk": true, "unconfirmed_ns": 4,
+		"voters": ["n2#5123421f"], "nonvoters": ["n1#c3122380"]}`
 	testutil.SharesJSON[ReplicaStatus](t, replica)
 	testutil.SharesJSON[Status](t, `{"id": "n1#c3122380", "raft": "n1:9101", "http": "http://n1:8101",
 		"disk_free_bytes": 1000, "disk_size_bytes": 2000, "certificate_expires_at": "2027-01-01T00:00:00Z",

@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sync"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/policy/hazards"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/policy/warnings"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // isNeighbor reports whether a stored override may affect the rows of a list, or undercut one of the list's denies.
@@ -96,19 +98,23 @@ func deniesMany(c warnings.Change) bool {
 }
 
 // noteNeighbors sets the fields Ban and Served of changes. stored has the overrides and bans that stay.
-func noteNeighbors(changes []warnings.Change, stored []api.Override) {
+func noteNeighbors(ctx context.Context, c *client.Client, changes []warnings.Change, stored []api.Override) {
 	bans, changeOf := overrides.NewIndex(stored, api.ActionBan), map[api.OverrideID]*warnings.Change{}
 	var denials []api.Override
 	for i := range changes {
-		c := &changes[i]
-		changeOf[c.ID] = c
-		if c.New != nil && !overrides.IsBan(c.New) {
-			c.Ban = bans.Covering(c.New)
+		change := &changes[i]
+		changeOf[change.ID] = change
+		if change.New != nil && !overrides.IsBan(change.New) {
+			change.Ban = bans.Covering(change.New)
 		}
-		if deniesMany(*c) {
-			denials = append(denials, *c.New)
+		if deniesMany(*change) {
+			denials = append(denials, *change.New)
 		}
 	}
+	coversTags := sync.OnceValue(func() bool {
+		cluster, _ := c.Cluster(ctx) // without its format, the warning stays
+		return formats.TagDenies.In(cluster.Format.Active)
+	})
 	denied := overrides.NewIndex(denials, api.ActionDeny)
 	for i := range stored {
 		o := &stored[i]
@@ -117,7 +123,7 @@ func noteNeighbors(changes []warnings.Change, stored []api.Override) {
 			continue
 		}
 		deny := denied.Covering(o)
-		if deny != nil && (o.Action == api.ActionAllow || !overrides.DeniesTag(deny)) {
+		if deny != nil && (o.Action == api.ActionAllow || !overrides.DeniesTag(deny) || !coversTags()) {
 			changeOf[deny.ID()].Served = append(changeOf[deny.ID()].Served, o.ID().String())
 		}
 	}

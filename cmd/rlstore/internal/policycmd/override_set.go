@@ -337,7 +337,7 @@ func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args 
 		changes[i].Stored = &load.stored[i]
 	}
 	if len(changes) > maxSinglePuts || slices.ContainsFunc(changes, deniesMany) {
-		noteNeighbors(changes, afterWrites(neighbors, list[:done]))
+		noteNeighbors(cmd.Context(), c, changes, afterWrites(neighbors, list[:done]))
 	}
 	isByAuthor := func(layer *api.Override) bool { return layer.Author == o.Author }
 	if len(load.stored) > 0 && o.Author != "" && firstLayer(&load.stored[0], isByAuthor) == nil {

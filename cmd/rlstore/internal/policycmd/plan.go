@@ -70,7 +70,7 @@ func newPlan(ctx context.Context, c *client.Client, docs []policydoc.Doc, prune 
 		p.before = append(p.before, old)
 		p.stored = append(p.stored, stored)
 		p.overrides = append(p.overrides, p.entries(i).changes())
-		noteNeighbors(p.overrides[i], leftAlone(stored, d.Overrides))
+		noteNeighbors(ctx, c, p.overrides[i], leftAlone(stored, d.Overrides))
 	}
 	if prune.enabled {
 		p.unusedNamespaces = prune.unusedNamespaces(list.Policies, docs)
