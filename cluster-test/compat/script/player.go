@@ -132,7 +132,7 @@ func (p *Player) apply(m *machine, s *Step) error {
 	for _, event := range applied.Events {
 		p.addJSON("event", event)
 	}
-	p.addJSON("stats", statsOf(m))
+	p.addJSON("stats", statsOf(m.Machine))
 	p.printf("must sync", "%t", fsm.MustSync(s.Data))
 	if f := applied.Forked; f != nil {
 		p.adopt(s.Into, f.Machine, f.Child, m.callerMemory)
@@ -163,7 +163,7 @@ func (p *Player) write(c *fsm.Capture) ([]byte, error) {
 
 func (p *Player) load(m *machine, snapshot []byte) error {
 	err := m.LoadSnapshot(bytes.NewReader(snapshot))
-	p.addJSON("stats", statsOf(m))
+	p.addJSON("stats", statsOf(m.Machine))
 	return err
 }
 
@@ -181,16 +181,16 @@ func (p *Player) passTime(m *machine, s *Step) error {
 		changes = append(changes, c.decode())
 	}
 	err := m.PassTime(changes, s.Wall)
-	p.addJSON("stats", statsOf(m))
+	p.addJSON("stats", statsOf(m.Machine))
 	return err
 }
 
 func (p *Player) reassign(m *machine, s *Step) error {
 	children, err := m.Reassign(ShardsBySlot(s.Routes), s.Version)
-	p.addJSON("stats", statsOf(m))
+	p.addJSON("stats", statsOf(m.Machine))
 	for _, shard := range slices.Sorted(maps.Keys(children)) {
 		child := p.adopt(s.Into+int(shard), children[shard], shard, m.callerMemory)
-		p.addJSON(fmt.Sprint("stats of child ", shard), statsOf(child))
+		p.addJSON(fmt.Sprint("stats of child ", shard), statsOf(child.Machine))
 	}
 	return err
 }
