@@ -29,7 +29,8 @@ func (ps *policies) follow(ctx context.Context, name string, isProxied bool, log
 			adapter.RemoteOf(ps.home).AssumeOpen(name) // it may have been missing
 		} else if isClosed && !hasWarned {
 			log.Warn("--fail-open names a policy that fails closed, so a restart in an outage would allow all its "+
-				"takes; remove it from the flag, or "+adviceFor(known), "policy", name)
+				"takes; remove it from the flag, or give it on_unavailable: open and move any concurrency limits "+
+				"to a policy of their own", "policy", name)
 		}
 		hasWarned = isClosed && !skipsPermits
 		if known != nil && !isClosed { // RefreshRules covers it
@@ -42,14 +43,6 @@ func (ps *policies) follow(ctx context.Context, name string, isProxied bool, log
 			}
 		})
 	}
-}
-
-// adviceFor says how to make a closed policy fail open. A concurrency limit rules out on_unavailable.
-func adviceFor(set *wire.LimitSet) string {
-	if set.HasPermits() {
-		return "move its concurrency limits to a policy of their own, which only the reverse proxy can fail open"
-	}
-	return "give it on_unavailable: open"
 }
 
 // learn asks once for a policy's rule, and for its settings.

@@ -41,7 +41,7 @@ func TestAnEdgeFollowsThePoliciesOfFailOpenWithoutATake(t *testing.T) {
 	var l link
 	cfg := edge.Config{FailOpen: []string{"late", "edited"}, Logger: slog.New(slog.NewTextHandler(log, nil))}
 	e := startEdge(t, h.url, cfg, l.connectTo(strings.TrimPrefix(h.url, "http://")), client.WithTimeout(time.Second))
-	for _, warning := range []string{`check its name" policy=late`, `on_unavailable: open" policy=edited`} {
+	for _, warning := range []string{`check its name" policy=late`, `of their own" policy=edited`} {
 		testutil.Eventually(t, "the log has "+warning, func() bool {
 			return strings.Contains(testutil.ReadFile(t, log.Name()), warning)
 		})
@@ -87,7 +87,7 @@ func TestTheProxyForwardsWithoutAPermitInAnOutage(t *testing.T) {
 			FailOpen: []string{"web", "conn", "mixed", "late"}, Logger: slog.New(slog.NewTextHandler(log, nil)),
 			Proxy: proxy.Config{
 				Addr: process.FreeAddr(), To: app.URL, Trust: []string{"127.0.0.1"}, Policies: []string{"conn"},
-				Routes: []string{"/web=web /unlisted=unlisted /mixed=mixed /late=late"},
+				Routes: []string{"/web=web /unlisted=unlisted /mixed=mixed /late=late"}, CORSOrigin: "https://app.example",
 			},
 		}
 		e := startEdge(t, h.url, cfg, l.connectTo(strings.TrimPrefix(h.url, "http://")), client.WithTimeout(time.Second))
@@ -107,7 +107,7 @@ func TestTheProxyForwardsWithoutAPermitInAnOutage(t *testing.T) {
 	await("/", "192.0.2.66", 429)
 	await("/web", "192.0.2.67", 429)
 	testutil.Eventually(t, "the edge warns", func() bool {
-		return strings.Contains(testutil.ReadFile(t, log.Name()), `the reverse proxy can fail open" policy=mixed`)
+		return strings.Contains(testutil.ReadFile(t, log.Name()), `to a policy of their own" policy=mixed`)
 	})
 
 	l.down.Store(true)
@@ -121,12 +121,15 @@ func TestTheProxyForwardsWithoutAPermitInAnOutage(t *testing.T) {
 		res := p.send(t, "OPTIONS /web", "Access-Control-Request-Method: PUT", "X-Forwarded-For: "+address)
 		testutil.Equal(t, "a preflight from "+address, res.status, want)
 	}
+	res := p.send(t, "OPTIONS /unlisted", "Access-Control-Request-Method: PUT", "Origin: https://app.example",
+		"X-Forwarded-For: 192.0.2.1")
+	testutil.Equal(t, "a preflight whose page should see the 503", res.status, 204)
 	const acquire = `POST /v1/permits {"policy":"conn","key":"k"}`
 	for _, request := range []string{take("conn"), "GET /v1/check/conn", acquire} {
 		p.api.want(t, request, 503)
 	}
 	text := testutil.ReadFile(t, log.Name())
-	testutil.Equal(t, "a warning about conn", strings.Contains(text, `open" policy=conn`), false)
+	testutil.Equal(t, "a warning about conn", strings.Contains(text, `own" policy=conn`), false)
 
 	p = start()
 	testutil.Equal(t, "an edge that starts in the outage", get("/web", "192.0.2.1").status, 200)

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/server/edge/proxy"
 )
@@ -73,6 +74,17 @@ func testPreflightsObeyABilledPolicyForFree(t *testing.T, h home) {
 			}
 		})
 	}
+}
+
+func testADenyOfAllUnlistedKeysStopsOnlyBannedPreflights(t *testing.T, h home) {
+	h.mustPut(t, "members", "limits: ["+quota+"]")
+	for _, o := range []api.Override{{Key: "*", Action: api.ActionDeny}, {Network: "192.0.2.2", Action: api.ActionBan}} {
+		_, err := h.admin.PutOverride(t.Context(), "members", o, client.Force())
+		testutil.Must(t, err)
+	}
+	p := startProxied(t, h.url, proxy.Config{Policies: []string{"members"}, Trust: []string{"127.0.0.1"}}, showRequest)
+	testutil.Equal(t, "from a customer's browser", p.preflights(t, "192.0.2.1", 1), "[200]")
+	testutil.Equal(t, "from a banned address", p.preflights(t, "192.0.2.2", 1), "[429]")
 }
 
 func testPreflightsFollowAnEditOfWhatIsBilled(t *testing.T, h home) {

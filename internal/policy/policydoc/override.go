@@ -198,7 +198,7 @@ func (c *checker) readEntry(n *yaml.Node) api.Override {
 		}
 	}
 	reject("then", hasStack && !hasLayers(&stored, listed.Then), "an entry sets one layer, so those beneath it "+
-		"would be lost; set them first, from the bottom up, with 'rlstore policy override set'")
+		"would be lost; set them first, from the bottom up, with one 'rlstore policy override set' each")
 	reject("starts_on", hasDay && listed.StartsOn != stored.StartsOn, "only a plan sets the billing day; set it first")
 	reject("kind", fields["kind"] != policy.KindOf(&o), "the other fields make this kind "+policy.KindOf(&o)+
 		"; correct them, or remove this field")

@@ -25,6 +25,8 @@ func (x *exchange) waiveBill(ctx context.Context, r *middleware.Request, known *
 		}
 	case state.LimitName != api.DenyLimit && slices.ContainsFunc(x.charges, charge.limitsFloods):
 		return httpapi.ErrSkipPolicy
+	case state.LimitName == api.DenyLimit && x.isDeniedAsStranger(ctx, r, state.PolicyRevision):
+		return httpapi.ErrSkipPolicy
 	default:
 		for _, l := range state.Limits { // an override may have added some
 			costs[l.Name] = 1
@@ -44,6 +46,16 @@ func (x *exchange) waiveBill(ctx context.Context, r *middleware.Request, known *
 	}
 	r.Options = append(r.Options, client.Costs(costs))
 	return nil
+}
+
+// isDeniedAsStranger reports whether the policy denies all unlisted keys, and has no ban for this one. A customer's
+// preflight has no key, so that deny would lock out every browser.
+func (p *proxy) isDeniedAsStranger(ctx context.Context, r *middleware.Request, revision uint64) bool {
+	if o := p.explain(ctx, r, revision).Override; o == nil || o.Action != api.ActionDeny {
+		return false
+	}
+	own, err := p.store.Client.Explain(ctx, r.Policy, r.Key, 1, r.Options...)
+	return err == nil && own.Ban == nil
 }
 
 // limitsFloods reports whether an unbilled policy has counted the request against a rate.

@@ -146,7 +146,8 @@ func (x *exchange) refuse(status int, line string) {
 	_ = http.NewResponseController(x.w).SetWriteDeadline(time.Now().Add(refusalTimeout))
 	x.closeIfNeeded()
 	x.origin.expose(x.w.Header())
-	if status == http.StatusTooManyRequests && x.origin.approvePreflight(x.w.Header(), x.r) {
+	mayPassLater := status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable
+	if mayPassLater && x.origin.approvePreflight(x.w.Header(), x.r) {
 		x.record(http.StatusNoContent, fromEdge)
 		x.w.WriteHeader(http.StatusNoContent)
 		return

@@ -44,9 +44,8 @@ func newReplay(c Candidate, log *accesslog.Log, chart *Chart) (*replay, error) {
 	named, _ := catalog.LimitSet(c.Policy.Name)
 	anonymous, _ := catalog.LimitSet(api.Anonymous(c.Policy.Name))
 	addresses, mayOverflow := 0, false
-	unchecked := log.Requests
 	for i, key := range keys {
-		unchecked -= key.Requests
+		p.report.Requests += key.Requests
 		set := named
 		if key.Address {
 			set, addresses = anonymous, addresses+1
@@ -54,8 +53,8 @@ func newReplay(c Candidate, log *accesslog.Log, chart *Chart) (*replay, error) {
 		p.sets[i] = set.ForKey(key.Name)
 		mayOverflow = mayOverflow || set.MaxKeys != 0 && set.MaxKeys < int64(len(keys))
 	}
-	if unchecked > 0 {
-		p.notef("Left out, because the edge wouldn't charge this policy for them: %s.", countRequests(unchecked))
+	if unchecked := log.Requests - p.report.Requests; unchecked > 0 {
+		p.notef("Left out, because the policy doesn't apply or an earlier one denied them: %s.", countRequests(unchecked))
 	}
 	if addresses > 0 && anonymous != named {
 		p.notef("The anonymous limits apply to %s.", describe.Count(addresses, "address", "addresses"))

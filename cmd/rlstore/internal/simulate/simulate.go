@@ -44,6 +44,7 @@ type PolicyReport struct {
 	KeysDenied int         `json:"keys_denied"`
 	Top        []KeyReport `json:"top"` // the most denied keys first
 
+	Requests int64         `json:"-"` // that it was asked about
 	File     string        `json:"file"`
 	Shadowed int64         `json:"shadowed"` // a cluster would only report these denials
 	Limits   []LimitReport `json:"limits"`   // the one with the most denials first

@@ -30,7 +30,7 @@ func printReport(w io.Writer, r *simulate.Report) {
 	cli.WriteRow(w, "POLICY", "FILE", "REQUESTS DENIED", "KEYS DENIED")
 	for _, p := range r.Policies {
 		keys := fmt.Sprintf("%d of %d (%s)", p.KeysDenied, p.Keys, percent(int64(p.KeysDenied), int64(p.Keys)))
-		cli.WriteRow(w, p.Name, p.File, share(p.Denied, r.Requests), keys)
+		cli.WriteRow(w, p.Name, p.File, share(p.Denied, p.Requests), keys)
 	}
 	for _, p := range r.Policies {
 		if p.Denied > 0 || len(p.Notes) > 0 {
