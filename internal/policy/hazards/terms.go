@@ -60,7 +60,7 @@ func ofChanges(stored Stored, o *api.Override) (list []Hazard) {
 	if isUnchanged {
 		return list
 	}
-	return slices.Concat(list, outlivesTag(p, o, stacks, before), hiddenBoost(stored, o, overrides.Decider(stacks)))
+	return slices.Concat(list, outlivesTag(p, o, stacks), hiddenBoost(stored, o, overrides.Decider(stacks)))
 }
 
 // missesAnonymous reports whether o seems to be meant for anonymous callers, whose limits lack the one that a change
@@ -192,9 +192,9 @@ func hiddenBoost(stored Stored, o, decider *api.Override) []Hazard {
 }
 
 // outlivesTag finds a contract that raises a limit for some keys of a tag that has a plan, because no cancellation
-// would end it. stacks match the keys of o, and current has their limits. A file's entry ends with the file, and a
-// contract for the key {acme} is left to [ofTwins].
-func outlivesTag(p *api.Policy, o *api.Override, stacks []*api.Override, current []api.Limit) []Hazard {
+// would end it. stacks match the keys of o. A file's entry ends with the file, and a contract for the key {acme} is
+// left to [ofTwins].
+func outlivesTag(p *api.Policy, o *api.Override, stacks []*api.Override) []Hazard {
 	i := slices.IndexFunc(stacks, hasPlan)
 	if i < 0 || overrides.IsTemporary(o) || o.FromFile {
 		return nil
@@ -203,7 +203,11 @@ func outlivesTag(p *api.Policy, o *api.Override, stacks []*api.Override, current
 	if twin, _ := overrides.Twin(tag); !overrides.IsTag(tag) || o.ID() == tag || o.ID() == twin {
 		return nil
 	}
-	usual := overrides.Shape(p, p, stacks[i:])
+	var lasting []*api.Override // a boost mustn't hide the raise
+	for _, stack := range stacks {
+		lasting = append(lasting, overrides.Permanent(stack))
+	}
+	usual, current := overrides.Shape(p, p, lasting[i:]), overrides.Shape(p, p, lasting)
 	isRaised := func(next api.Limit) bool {
 		isLower := func(l api.Limit) bool { return l.Name == next.Name && isHigher(next, l) }
 		return slices.ContainsFunc(usual, isLower) && slices.ContainsFunc(current, isLower)
@@ -228,8 +232,8 @@ func isHigher(a, b api.Limit) bool {
 	return perHour(a) > perHour(b) || cmp.Or(a.Burst, a.Rate, a.Max) > cmp.Or(b.Burst, b.Rate, b.Max)
 }
 
-// liftedSuspension finds a trial or a contract that would end a permanent deny above a plan that isn't empty, which
-// the customer would then keep without paying. A file's entry ends only what a file has set.
+// liftedSuspension finds a trial or a contract that would end a permanent deny above a paid plan or its contract,
+// which the customer would then keep without paying. A file's entry ends only what a file has set.
 func liftedSuspension(stored Stored, o *api.Override) []Hazard {
 	kind, id := policy.KindOf(o), o.ID()
 	liftsDeny := kind == api.KindTrial || kind == api.KindContract && !o.FromFile
@@ -237,7 +241,8 @@ func liftedSuspension(stored Stored, o *api.Override) []Hazard {
 		return nil
 	}
 	hasPaidPlan := func(stack *api.Override) bool {
-		return hasPlan(stack) && len(stored.Policy.Plans[overrides.Find(stack, api.KindPlan).Plan]) > 0
+		plan := overrides.Find(stack, api.KindPlan)
+		return plan != nil && (len(stored.Policy.Plans[plan.Plan]) > 0 || overrides.Find(stack, api.KindContract) != nil)
 	}
 	deny := overrides.Permanent(stored.own(id))
 	if deny == nil || deny.Action != api.ActionDeny || !slices.ContainsFunc(stored.Covering(id), hasPaidPlan) {
