@@ -149,7 +149,7 @@ func TestTheGuidesSidecarLimitsItsApplication(t *testing.T) {
 	})
 	for reason, mistake := range map[string][]string{
 		"token": {"/etc/rlstore/checkout.token", writeFile(t, "rls_"+strings.Repeat("wrong", 8))},
-		"wbe":   {"policies=site,web", "policies=site,wbe"},
+		"wbe":   {"=site,web", "=site,wbe"}, // in both lists, or the edge would not start
 	} {
 		t.Run("a rollout stops at "+reason, func(t *testing.T) {
 			s := start(t, mistake...)
