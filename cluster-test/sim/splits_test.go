@@ -10,10 +10,11 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
 func TestASplitSurvivesFaultsDuringItsPreparation(t *testing.T) {
-	const keys = 400
+	const keys, catalogLeaderDies = 400, "the leader of the catalog dies"
 	for _, tc := range []struct {
 		name   string
 		fault  func(c scene, leader, follower *node) (mend func())
@@ -27,6 +28,8 @@ func TestASplitSurvivesFaultsDuringItsPreparation(t *testing.T) {
 			return func() { c.delay([]*node{follower}, []*node{leader}, 0) }
 		}, 4 * time.Second},
 		{"the leader dies", func(c scene, leader, _ *node) func() { return c.down(leader, true) }, 6 * time.Second},
+		// The shard's leader may be waiting for its reply to the commit, which takes until the call's timeout.
+		{catalogLeaderDies, func(c scene, _, follower *node) func() { return c.down(follower, true) }, rpc.Timeout + time.Second},
 		{"the leader changes", func(c scene, _, follower *node) func() {
 			c.makeLeader(follower, 1)
 			return func() {}
@@ -49,6 +52,11 @@ func TestASplitSurvivesFaultsDuringItsPreparation(t *testing.T) {
 				takeFromAll(1)
 				leader := c.leaderOf(1)
 				others := without(c.nodes, leader)
+				if tc.name == catalogLeaderDies {
+					c.makeLeader(others[0], 0)
+				} else {
+					c.makeLeader(others[1], 0)
+				}
 				c.retrying.Go(func() { _ = c.request("POST", "/v1/cluster/split?force=true", api.SplitRequest{To: 2}) })
 				defer c.retrying.Wait()
 				testutil.Equal(t, "a follower prepares", c.awaitPreparation(others[:1]) != nil, true)
