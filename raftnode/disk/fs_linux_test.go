@@ -23,7 +23,7 @@ func TestTheRealFileSystemAsksTheKernelToSync(t *testing.T) {
 // The limit applies to the whole process, so this test must not be parallel.
 func TestAFailedSnapshotFreesItsSpace(t *testing.T) {
 	sink := beginSnapshot(t, openSnapshots(t, t.TempDir()), 9)
-	unfinished := sink.(snapshotSink).dir + unfinishedSuffix
+	unfinished := sink.(*snapshotSink).dir + unfinishedSuffix
 	state, err := os.Open(filepath.Join(unfinished, "state.bin"))
 	testutil.Must(t, err)
 	defer state.Close()

@@ -78,31 +78,45 @@ func (s *snapshotStore) Create(
 	if err != nil {
 		return nil, err
 	}
-	return snapshotSink{sink, s.disk, filepath.Join(s.path, sink.ID())}, nil
+	return &snapshotSink{SnapshotSink: sink, disk: s.disk, dir: filepath.Join(s.path, sink.ID())}, nil
 }
 
 type snapshotSink struct {
 	raft.SnapshotSink
-	disk *Dir
-	dir  string // of the finished snapshot
+	disk     *Dir
+	dir      string // of the finished snapshot
+	unsynced int    // bytes
+}
+
+// maxUnsynced bounds how many bytes of a snapshot a log's fsync can have to wait for. Raft syncs only at the end.
+const maxUnsynced = 8 << 20
+
+func (s *snapshotSink) unfinishedState() string {
+	return filepath.Join(s.dir+unfinishedSuffix, "state.bin")
 }
 
 // Write stops before the disk is so full that a log's write would fail. Other files may grow while it runs.
-func (s snapshotSink) Write(b []byte) (int, error) {
+func (s *snapshotSink) Write(b []byte) (int, error) {
 	if free, size, err := s.disk.Space(); err == nil && !diskspace.FitsSnapshot(free, size, uint64(len(b))) {
 		return 0, syscall.ENOSPC
+	}
+	if s.unsynced += len(b); s.unsynced > maxUnsynced {
+		s.unsynced = len(b)
+		if err := s.disk.files.Sync(s.unfinishedState()); err != nil {
+			return 0, err
+		}
 	}
 	return s.SnapshotSink.Write(b)
 }
 
 // Cancel also frees the space after a failed write. Raft then keeps the file open, so deleting it isn't enough.
-func (s snapshotSink) Cancel() error {
-	_ = os.Truncate(filepath.Join(s.dir+unfinishedSuffix, "state.bin"), 0)
+func (s *snapshotSink) Cancel() error {
+	_ = os.Truncate(s.unfinishedState(), 0)
 	return errors.Join(s.SnapshotSink.Cancel(), os.RemoveAll(s.dir+unfinishedSuffix))
 }
 
 // Close writes the checksum once Raft is done.
-func (s snapshotSink) Close() error {
+func (s *snapshotSink) Close() error {
 	if err := s.SnapshotSink.Close(); err != nil {
 		return errors.Join(err, s.Cancel())
 	}

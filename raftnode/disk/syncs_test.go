@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 
@@ -108,4 +109,20 @@ func TestTheNamesOfGroupsAndSnapshotsAreSynced(t *testing.T) {
 	wantSynced("deleting old snapshots", d.snapshotsDir(1))
 	testutil.Must(t, d.Delete(1))
 	wantSynced("deleting a group", groups)
+}
+
+// A log's fsync would wait for all of it.
+func TestALargeSnapshotIsSyncedWhileItIsWritten(t *testing.T) {
+	spy := &syncSpy{FS: newOSFiles()}
+	snapshots, err := Unlocked(spy, t.TempDir()).OpenSnapshots(1, hclog.NewNullLogger())
+	testutil.Must(t, err)
+	sink := beginSnapshot(t, snapshots, 8)
+	spy.paths = nil
+	for range 7 {
+		_, err := sink.Write(make([]byte, maxUnsynced/3))
+		testutil.Must(t, err)
+	}
+	testutil.Equal(t, "the syncs of its state", len(spy.paths), 2)
+	testutil.Equal(t, "the synced file", filepath.Base(spy.paths[0]), "state.bin")
+	testutil.Must(t, sink.Close())
 }
