@@ -15,7 +15,7 @@ import (
 
 func mustParseOverride(t *testing.T, limits string) *api.Override {
 	t.Helper()
-	o, errs := policydoc.ParseOverride([]byte("{key: k, limits: [" + limits + "]}"))
+	o, errs := policydoc.WriteParser{}.Parse([]byte("{key: k, limits: [" + limits + "]}"))
 	if len(errs) > 0 {
 		t.Fatal(errs)
 	}

@@ -90,7 +90,7 @@ func (c *catalog) agree(what string, got, want any) {
 
 func (c *catalog) checkWrite() {
 	doc := fmt.Sprintf("{%s, %s%s}", c.pick(targets), c.pick(terms), c.pick(ends))
-	o, errs := policydoc.ParseOverride([]byte(doc))
+	o, errs := policydoc.WriteParser{}.Parse([]byte(doc))
 	if errs != nil { // then needs an end
 		return
 	}

@@ -50,7 +50,7 @@ func TestAChangeHasOnlyTheFieldsThatItSets(t *testing.T) {
 		p, errs := Parse([]byte(c.policy), "p")
 		testutil.Equal(t, "errors in the policy", formatErrors(errs), "")
 		of := OverridesOf(func() *api.Policy { return &p })
-		o, errs := of.Parse([]byte("{key: k, limits: [" + c.limits + "]}"))
+		o, errs := WriteParser{Policy: of}.Parse([]byte("{key: k, limits: [" + c.limits + "]}"))
 		if want, isError := strings.CutPrefix(c.want, "error: "); isError {
 			testutil.Contains(t, c.limits, formatErrors(errs), want)
 			continue

@@ -15,7 +15,7 @@ import (
 func TestOversizedTextsAreRejected(t *testing.T) {
 	_, errs := Parse(bytes.Repeat([]byte(" "), maxDocumentBytes+1), "")
 	testutil.Equal(t, "document", formatErrors(errs), "1 : the document is 65537 bytes; the maximum is 65536\n")
-	_, errs = ParseOverride(bytes.Repeat([]byte(" "), maxDocumentBytes+1))
+	_, errs = WriteParser{}.Parse(bytes.Repeat([]byte(" "), maxDocumentBytes+1))
 	testutil.Equal(t, "override", formatErrors(errs), "1 : the document is 65537 bytes; the maximum is 65536\n")
 	_, errs = ParseAll(make([]byte, maxFileBytes+1))
 	testutil.Equal(t, "file", formatErrors(errs), "1 : the file is 16777217 bytes; the maximum is 16777216\n")
@@ -41,7 +41,7 @@ func TestMaliciousDocumentsAreRejectedQuickly(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			start := testutil.CPUTime(t)
 			_, asPolicy := Parse([]byte(doc), "")
-			_, asOverride := ParseOverride([]byte(doc))
+			_, asOverride := WriteParser{}.Parse([]byte(doc))
 			if p, o := len(asPolicy), len(asOverride); min(p, o) == 0 || max(p, o) > maxErrors+1 {
 				t.Errorf("got %d errors as a policy and %d as an override, want 1 to %d", p, o, maxErrors+1)
 			}

@@ -52,7 +52,7 @@ func FuzzParseOverride(f *testing.F) {
 	f.Add([]byte("{key: a, plan: pro, starts_on: 17}"))
 	f.Add([]byte("key: &a [*a]\n---\nkey: '*a*'\n"))
 	f.Fuzz(func(t *testing.T, doc []byte) {
-		o, errs := ParseOverride(doc)
+		o, errs := WriteParser{}.Parse(doc)
 		checkErrors(t, errs, doc)
 		if len(errs) == 0 &&
 			(api.CheckKey(o.Key) != nil || len(o.Limits) == 0 && o.Plan+o.Action == "" || policy.CheckOverrideSupported(&o) != nil) {

@@ -58,16 +58,8 @@ type WriteParser struct {
 	Explain Explainer
 }
 
-// ParseOverride is [OverridesOf.Parse] for an unknown policy.
-func ParseOverride(doc []byte) (api.Override, []api.FieldError) { return OverridesOf(nil).Parse(doc) }
-
 // Parse reads one override in YAML or JSON. It returns the normalized override,
 // without the fields that the server sets, or all errors.
-func (of OverridesOf) Parse(doc []byte) (api.Override, []api.FieldError) {
-	return WriteParser{Policy: of}.Parse(doc)
-}
-
-// Parse is like [OverridesOf.Parse].
 func (p WriteParser) Parse(doc []byte) (api.Override, []api.FieldError) {
 	c := checker{policy: p.Policy, explain: p.Explain}
 	var o api.Override

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -24,11 +23,6 @@ const (
 func printRules(ctx context.Context, a *cli.App, c *client.Client, denials []api.Denial) {
 	shown := denials[:min(maxRuleRows, len(denials))]
 	if len(shown) == 0 {
-		return
-	}
-	if !slices.ContainsFunc(shown, func(d api.Denial) bool { return d.Source != "" }) {
-		fmt.Fprintln(a.Stderr, "note: the rules behind these denials are unknown, "+
-			"because a node older than 0.13.0 recorded them")
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
