@@ -203,11 +203,11 @@ func outlivesTag(p *api.Policy, o *api.Override, stacks []*api.Override) []Hazar
 	if twin, _ := overrides.Twin(tag); !overrides.IsTag(tag) || o.ID() == tag || o.ID() == twin {
 		return nil
 	}
-	var lasting []*api.Override // a boost mustn't hide the raise
+	var unboosted []*api.Override // a boost mustn't hide the raise
 	for _, stack := range stacks {
-		lasting = append(lasting, overrides.Permanent(stack))
+		unboosted = append(unboosted, overrides.Find(stack, api.KindTrial, api.KindContract, api.KindPlan))
 	}
-	usual, current := overrides.Shape(p, p, lasting[i:]), overrides.Shape(p, p, lasting)
+	usual, current := overrides.Shape(p, p, unboosted[i:]), overrides.Shape(p, p, unboosted)
 	isRaised := func(next api.Limit) bool {
 		isLower := func(l api.Limit) bool { return l.Name == next.Name && isHigher(next, l) }
 		return slices.ContainsFunc(usual, isLower) && slices.ContainsFunc(current, isLower)
