@@ -69,6 +69,10 @@ func readHello(r io.Reader) (h hello, err error) {
 	if err := checkProtocol(b); err != nil {
 		return h, err
 	}
+	if b[1] == 2 { // its hello has no length
+		return h, &RefusedError{Reason: fmt.Sprintf("uses version %d of the node-to-node protocol, not 2; "+
+			"upgrade the nodes that still run a build from before 0.2.0", protocolVersion)}
+	}
 	if size > maxHello {
 		return h, fmt.Errorf("its handshake is %d bytes; the limit is %d", size, maxHello)
 	}
