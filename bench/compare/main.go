@@ -53,7 +53,8 @@ func main() {
 	flag.StringVar(&r.fileSystem, "fs", "",
 		"loads, powercut: the file `system` of a cloud volume, ext4 or xfs; loads: or "+localDisk+" for the disk of -dir")
 	flag.DurationVar(&r.roundTrip, "round-trip", 0, "loads: add this `duration` to every hop")
-	flag.Float64Var(&r.nodeCPUs, "node-cpus", 0, "loads: limit each rlstore node to this `number` of CPUs; needs root")
+	flag.Float64Var(&r.nodeCPUs, "node-cpus", 0,
+		"loads, proxies: limit each rlstore node to this `number` of CPUs; needs root")
 	flag.IntVar(&r.storedKeys, "stored-keys", 2_000_000, "failures: `number` of keys for the snapshot and the split")
 	flag.DurationVar(&r.after, "after", 3*time.Second,
 		"failures, crowd: `duration` for which the calls go on after a fault")

@@ -48,8 +48,11 @@ var sites = []site{
 
 // share returns the part of a CPU that each node gets. Caddy and Traefik need so much CPU time that one
 // machine can send only a smaller flood through them.
-func (s site) share() float64 {
-	if s.program == "caddy" || s.program == "traefik" {
+func (r *run) share(s site) float64 {
+	switch {
+	case r.nodeCPUs > 0:
+		return r.nodeCPUs
+	case s.program == "caddy" || s.program == "traefik":
 		return 0.06
 	}
 	return 0.12
@@ -72,11 +75,11 @@ func (r *run) measureProxies(ctx context.Context, out io.Writer) error {
 
 	capacity := map[float64]float64{} // checks per second, by share
 	for _, s := range chosen {
-		if capacity[s.share()] > 0 {
+		if capacity[r.share(s)] > 0 {
 			continue
 		}
-		measure := func(addr string) { capacity[s.share()] = bestCheckRate(ctx, addr) }
-		if err := r.withSite(ctx, sites[0], s.share(), app.Addr().String(), measure); err != nil {
+		measure := func(addr string) { capacity[r.share(s)] = bestCheckRate(ctx, addr) }
+		if err := r.withSite(ctx, sites[0], r.share(s), app.Addr().String(), measure); err != nil {
 			return err
 		}
 	}
@@ -84,8 +87,8 @@ func (r *run) measureProxies(ctx context.Context, out io.Writer) error {
 	results, steal := figures{}, startSteal()
 	for round := range r.rounds {
 		for _, s := range alternate(round, chosen) {
-			err := r.withSite(ctx, s, s.share(), app.Addr().String(), func(addr string) {
-				cells := floodSite(ctx, s, addr, int(siteFloodFactor*capacity[s.share()]))
+			err := r.withSite(ctx, s, r.share(s), app.Addr().String(), func(addr string) {
+				cells := floodSite(ctx, s, addr, int(siteFloodFactor*capacity[r.share(s)]))
 				log.Printf("round %d of %d: %s: %.1f", round+1, r.rounds, s, cells)
 				for i, column := range siteColumns {
 					results.add(s.String()+column, cells[i])
@@ -101,7 +104,7 @@ func (r *run) measureProxies(ctx context.Context, out io.Writer) error {
 	w := newTable(out)
 	w.header(append([]string{"site", "capacity"}, siteColumns...)...)
 	for _, s := range chosen {
-		cells := []string{s.String(), amount(capacity[s.share()])}
+		cells := []string{s.String(), amount(capacity[r.share(s)])}
 		for _, column := range siteColumns {
 			cells = append(cells, fmt.Sprintf("%.1f", results.median(s.String()+column)))
 		}
