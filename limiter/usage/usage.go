@@ -105,10 +105,11 @@ func (r *Reporter) open(ctx context.Context, q api.UsageQuery, key string) (scan
 		if err != nil || f.span == nil || f.span.by <= now {
 			return scan, f, err
 		}
-		ahead := time.Duration(f.span.by - now)
-		if hasWaited || ahead > maxAhead {
+		if hasWaited {
 			return scan, nil, inTheFuture(&q, now)
 		}
+		// The gap may be far longer than the wait: an idle replica's clock falls back while it applies a new entry.
+		ahead := min(time.Duration(f.span.by-now), maxAhead)
 		if err := backoff.Sleep(ctx, ahead+time.Millisecond); err != nil {
 			return scan, nil, err
 		}
