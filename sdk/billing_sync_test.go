@@ -203,12 +203,23 @@ func (h *billingHistory) getSupport() {
 		api.Override{Plan: "pro", TTL: ttl}, api.Override{Action: api.ActionBan, TTL: ttl / 4})
 	o.Key = "{" + h.customer + "}*"
 	h.note("support gives %s%s%v for %s in %s", o.Action, o.Plan, o.Limits, o.TTL, policy)
+	meetsDeny := h.synced.isUnpaid() && policy == h.policies[0] && o.Action == ""
+	if isBoost := o.Limits != nil && o.TTL != 0; meetsDeny && !isBoost && !h.hasPaidTerms() {
+		meetsDeny, h.synced = false, subscription{} // the write lifts the deny until the next sync
+	}
 	_, err := h.client.PutOverride(h.t.Context(), policy, o)
-	if isSuspended := h.synced.isUnpaid() && policy == h.policies[0]; isSuspended && o.Action == "" {
+	if meetsDeny {
 		testutil.Contains(h.t, "support's write during a suspension", fmt.Sprint(err), "deny")
 	} else if err != nil {
 		h.t.Error(err)
 	}
+}
+
+// hasPaidTerms is false even for a subscriber if no sync has run since the sign-up, and support has given no contract.
+func (h *billingHistory) hasPaidTerms() bool {
+	s := h.states()[0]
+	isContract := func(extra string) bool { return strings.HasPrefix(extra, api.KindContract) }
+	return s.plan != "free" || slices.ContainsFunc(s.extras, isContract)
 }
 
 func (h *billingHistory) useQuota() {
