@@ -18,8 +18,8 @@ RACE = ./raftnode ./server ./server/edge ./client ./raftnode/disk ./observe/webh
 BULK = TestLargeBatchIsSplitIntoSeveralEntries|TestFailedEntryFailsOnlyItsOwnTakes
 # $(call except,A,B) lists the packages of A that have tests and are not in B.
 except = $$($(GO) list -find -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' $(1) | grep -vxFf <($(GO) list -find $(2)))
-# The packages with tests that do more, or run only, in make soak.
-SOAK_PACKAGES = $$(grep -rlE --exclude-dir=node_modules --include='*_test.go' 'testutil\.Soak|^//go:build soak' . | xargs dirname | sort -u)
+# The files with tests that do more, or run only, in make soak.
+SOAK_FILES = $(shell grep -rlE --exclude-dir=node_modules --include='*_test.go' 'testutil\.Soak|^//go:build soak' .)
 # Some npm packages contain Go files.
 GO_FILES = $$(find . -name node_modules -prune -o -name '*.go' -print)
 
@@ -36,7 +36,9 @@ soak: overlay long soakrace ## run the tests that make test and make check leave
 
 .PHONY: long
 long: ## test the checkers, and run the random searches at their full length with fixed seeds
-	TEST_SOAK=1 $(TEST) -tags check,soak -timeout 30m $(SOAK_PACKAGES)
+	TEST_SOAK=1 $(TEST) -tags check,soak -timeout 30m $(sort $(dir $(filter-out ./sdk/%,$(SOAK_FILES))))
+	@# The other tests of ./sdk take many minutes, and do no more than in make check.
+	TEST_SOAK=1 $(TEST) -timeout 30m $(call only,$(filter ./sdk/%,$(SOAK_FILES)))
 
 # These share too little memory to be in RACE. Of the state machine's tests, only a few write snapshots or peek while entries
 # are applied.
