@@ -86,6 +86,10 @@ func (c *checker) salesOfStore(policy string) (sales []*Sale) {
 		}
 		set := cmp.Or(c.decidedBy(p), p.Op.Set)
 		op := p.told(set)
+		if op.Kind == wire.Reset { // its answer has no revision, but it applies edits like any other operation
+			op.Answer = new(*op.Answer)
+			op.Answer.Revision = set.Revision
+		}
 		if op.Key = cmp.Or(p.Op.Key, key); op.Kind.MakesHold() && op.Answer.Allowed {
 			reserved[p.Op.Hold] = op.Key
 		}

@@ -155,6 +155,31 @@ func TestATakeCountsWithItsCostForEachLimit(t *testing.T) {
 	testutil.Must(t, check.Check(r.Input).Err())
 }
 
+func TestARepeatedRequestIDCountsOnceBesideTakesFromMemory(t *testing.T) {
+	r := record(t)
+	for range 2 {
+		r.send("with id", &check.Op{Kind: wire.Take, Policy: "leased", Key: "held", Cost: 8, RequestID: "twice"})
+	}
+	testutil.Equal(t, "the repeat is allowed", r.ops["with id"].Answer.Allowed, true)
+	r.Replicas = []*check.Replica{{Entries: r.log}}
+	testutil.Must(t, check.Check(r.Input).Err())
+}
+
+func TestAResetEndsARowWhoseWindowWasEdited(t *testing.T) {
+	r := record(t)
+	r.put("billed", "strict", api.Limit{Algorithm: "fixed_window", Rate: 9, Per: api.Duration(2 * time.Hour), Keep: 1})
+	r.send("reset", &check.Op{Kind: wire.Reset, Policy: "billed", Key: "k"})
+	row := r.History.Listings[0].Rows[0]
+	row.WindowEnd = new(time.Unix(0, r.now))
+	l := &check.Listing{Call: int64(r.tick()), Return: r.now, Policy: "billed", Rows: []api.Usage{row}}
+	r.History.Listings = []*check.Listing{l}
+	r.Replicas = []*check.Replica{{Entries: r.log}}
+	testutil.Must(t, check.Check(r.Input).Err())
+
+	l.Rows[0].Used++
+	wantFound(t, check.WrongUsage, check.Check(r.Input))
+}
+
 func TestBlocksActionsAndShadowLimitsAreChecked(t *testing.T) {
 	run := func(change func(r *recording)) check.Violations {
 		r := record(t)

@@ -54,6 +54,11 @@ func (c *checker) checkOffLog() {
 		}
 	}
 	banned := c.bannedTakes()
+	type charge struct {
+		oracle.BucketName
+		position
+	}
+	isCounted := map[charge]bool{} // a repeated request ID gets the same take again
 	for _, op := range c.History.Ops {
 		name := oracle.BucketName{Policy: op.Policy, Key: op.Key}
 		if op.Kind != wire.Take || op.Outcome != Done || op.isRemembered() {
@@ -73,6 +78,12 @@ func (c *checker) checkOffLog() {
 				c.spend(l, op, refunds[name])
 				overflowed = l != nil && l.Answer.Overflowed()
 			}
+		} else if op.RequestID != "" {
+			charged := charge{name, op.position()}
+			if isCounted[charged] {
+				continue
+			}
+			isCounted[charged] = true
 		}
 		byRule := a.Source == api.SourceOpen || a.Source == api.SourceLocal || op.skipsLimits()
 		if a.WithinLimits() && !byRule && !overflowed {
