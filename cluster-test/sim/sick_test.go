@@ -100,6 +100,8 @@ func TestALeaderThatIsMuchSlowerThanItsPeersHandsOver(t *testing.T) {
 				t.Logf("it has handed over after %v", time.Since(start))
 				time.Sleep(2 * time.Second)
 				testutil.Contains(t, "the warnings", c.leaderOf(1).warnings(), "from "+sick.id+": its "+tc.part)
+				// If the shard went to the catalog's leader, balancing moves one of them again.
+				c.await("the leaders are spread", func() bool { return c.leaderOf(0) != c.leaderOf(1) })
 
 				cure()
 				terms := c.terms()
