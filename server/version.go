@@ -10,7 +10,7 @@ import (
 )
 
 // release is the version of this source tree. This is the only place where it is defined.
-const release = "0.18.0"
+const release = "0.19.0"
 
 // Version describes this build.
 func Version() api.Version {

@@ -24,13 +24,16 @@ func init() { buildsOlderReleases = true }
 // eachOldFormat has the first version with each format that is no longer served.
 var eachOldFormat = slices.DeleteFunc(slices.Clone(eachFormat), func(v *version) bool { return formats.Served.In(v.format) })
 
-// secondToLast has the newest release whose nodes can't connect to this version.
-var secondToLast = releases[len(releases)-2:][:1]
+// lastUnserved has the newest release whose nodes can't connect to this version.
+var lastUnserved = releasesFrom("0.16.0")[:1]
+
+// firstServed is the release after it, which connects to both.
+var firstServed = releasesFrom("0.17.0")[0]
 
 // The first new node raises the format while the others are serving.
 func TestAClusterThatWasNeverFinalizedUpgradesUnderLoadWithExactCounts(t *testing.T) {
-	forEach(t, secondToLast, func(t *testing.T, old *version) {
-		last := lastRelease[0]
+	forEach(t, lastUnserved, func(t *testing.T, old *version) {
+		last := firstServed
 		last.extract(t)
 		program := last.program(t)
 		current.binary(t)
@@ -68,11 +71,11 @@ func TestRollingStraightFromAnOldFormatLosesNothingAndSaysWhatToDo(t *testing.T)
 			first.Bin = current.binary(t)
 			testutil.Must(t, first.Start())
 			testutil.Eventually(t, "the probe says what to do", func() bool {
-				return strings.Contains(fmt.Sprint(first.Ready(t.Context())), "first upgrade all nodes to "+lastRelease[0].name)
+				return strings.Contains(fmt.Sprint(first.Ready(t.Context())), "first upgrade all nodes to "+firstServed.name)
 			})
 			err := send.HTTP{Client: process.HTTPClient, Addr: first.HTTP, Timeout: time.Minute}.
 				Call(t.Context(), "GET", "/v1/policies", nil, new(api.PolicyList))
-			testutil.Contains(t, "the error of a request", fmt.Sprint(err), "first upgrade all nodes to "+lastRelease[0].name)
+			testutil.Contains(t, "the error of a request", fmt.Sprint(err), "first upgrade all nodes to "+firstServed.name)
 			l.await(t)
 		}
 
@@ -109,16 +112,16 @@ func TestRollingStraightFromAnOldFormatLosesNothingAndSaysWhatToDo(t *testing.T)
 	})
 }
 
-// The last release connects to both sides, so it could replicate the new format to nodes that would halt at it.
-func TestAMinorityDoesNotRaiseTheFormatThroughALeaderOfTheLastRelease(t *testing.T) {
-	forEach(t, secondToLast, func(t *testing.T, old *version) {
+// A node in between connects to both sides, so it could replicate the new format to nodes that would halt at it.
+func TestAMinorityDoesNotRaiseTheFormatThroughALeaderOfAReleaseInBetween(t *testing.T) {
+	forEach(t, lastUnserved, func(t *testing.T, old *version) {
 		current.binary(t)
-		lastRelease[0].extract(t)
-		lastRelease[0].binary(t)
+		firstServed.extract(t)
+		firstServed.binary(t)
 		nodes := startCluster(t, old, 5, "--shards=1")
 		bridge, upgraded := nodes[3], nodes[4]
 		mustCall(t, bridge, "PUT /v1/policies/load", layout2Policies["load"])
-		restartAs(t, bridge, lastRelease[0])
+		restartAs(t, bridge, firstServed)
 		testutil.Must(t, stop(t, upgraded.Proc))
 		upgraded.Bin = current.binary(t)
 		testutil.Must(t, upgraded.Start())
