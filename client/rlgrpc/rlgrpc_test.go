@@ -270,6 +270,22 @@ func TestExpiredCallDoesNotFailOpen(t *testing.T) {
 	}
 }
 
+func TestAnObserverSeesACallThatFailsOpen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := rltest.New(t, policies)
+		outcomes := make(chan client.Outcome, 3)
+		c := s.Client(client.WithObserver(func(_ context.Context, o client.Outcome) { outcomes <- o }))
+		service := serve(t, charging(c, "api", byKey, rlgrpc.FailOpen()))
+		for _, outage := range []rltest.Outage{rltest.Healthy, rltest.NoLeader} {
+			s.SetOutage(outage)
+			_, err := check(t, service, "k")
+			testutil.Must(t, err)
+			testutil.Equal(t, "the outcomes", len(outcomes), 1)
+			testutil.Equal(t, "it failed open", (<-outcomes).FailedOpen, outage == rltest.NoLeader)
+		}
+	})
+}
+
 func TestALateChargeIsRefundedUnlessTheCallWasServed(t *testing.T) {
 	for name, tc := range map[string]struct {
 		options []rlgrpc.Option

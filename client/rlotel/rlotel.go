@@ -1,4 +1,5 @@
-// Package rlotel makes the calls of a client part of their callers' OpenTelemetry traces.
+// Package rlotel connects a client to OpenTelemetry. [Metrics] counts its decisions, and [New] makes its calls part of
+// their callers' traces:
 //
 //	c, err := client.New(endpoints, client.WithTracer(rlotel.New(otel.GetTracerProvider())))
 //
