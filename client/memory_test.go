@@ -39,6 +39,14 @@ name: leased-100
 limits: [{rate: 100, per: 1s, burst: 100}]
 mode: leased
 ---
+name: leased-denying
+limits: [{rate: 100, per: 1h}]
+mode: leased
+---
+name: soft-denying
+limits: [{rate: 100, per: 1h}]
+mode: soft
+---
 name: strict
 limits: [{rate: 100, per: 1s}]
 `
@@ -87,6 +95,29 @@ func benchTake(b *testing.B, policy string) {
 			}
 		}
 	})
+}
+
+// BenchmarkHotKey times takes of one key from memory. The policies named "denying" allow almost none.
+func BenchmarkHotKey(b *testing.B) {
+	for _, policy := range []string{"leased-single", "soft", "leased-denying", "soft-denying"} {
+		for _, goroutines := range []int{1, 64} {
+			b.Run(fmt.Sprintf("%s/%d", policy, goroutines), func(b *testing.B) {
+				c := plainClient(b)
+				warm(b, c, policy)
+				b.ReportAllocs()
+				b.ResetTimer()
+				var callers sync.WaitGroup
+				for range goroutines {
+					callers.Go(func() {
+						for range b.N / goroutines {
+							_, _ = c.Take(context.Background(), policy, "k", 1)
+						}
+					})
+				}
+				callers.Wait()
+			})
+		}
+	}
 }
 
 func BenchmarkTakeLeased(b *testing.B)      { benchTake(b, "leased-single") }

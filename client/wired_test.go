@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strconv"
 	"sync"
@@ -15,6 +17,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
@@ -25,6 +29,8 @@ import (
 	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/limiter/guard"
 	"github.com/rlstore/rlstore/limiter/memnode"
+	"github.com/rlstore/rlstore/observe/activity"
+	"github.com/rlstore/rlstore/observe/activity/denials"
 )
 
 // wired is three nodes with real HTTP servers and limiters, on connections in memory. So clients use their own pools and
@@ -103,6 +109,9 @@ type wiredNode struct {
 	number   int
 	limiter  *limiter.Limiter
 	server   *httpapi.Server
+	handler  http.Handler
+	activity *activity.Cluster
+	metrics  *prometheus.Registry
 	incoming chan net.Conn
 	closed   chan struct{}
 	close    func()
@@ -117,12 +126,18 @@ func (w *wired) startNode(number int, hasStreams bool) *wiredNode {
 	n := &wiredNode{Node: w.store, cluster: w, number: number, incoming: make(chan net.Conn), closed: make(chan struct{})}
 	n.close = sync.OnceFunc(func() { close(n.closed) })
 	log := slog.New(slog.DiscardHandler)
-	n.limiter = limiter.New(limiter.Config{Catalog: n, Shards: n, Logger: log})
+	n.metrics = prometheus.NewRegistry()
+	recorder := activity.NewRecorder(activity.Config{
+		LimitSet: n.LimitSet, Registerer: n.metrics, Denials: denials.NewLog(w.t.TempDir(), 1<<20),
+	})
+	n.activity = &activity.Cluster{NodeID: strconv.Itoa(number), Recorder: recorder}
+	n.limiter = limiter.New(limiter.Config{Catalog: n, Shards: n, Logger: log, Recorder: recorder})
 	handler := httpapi.New(httpapi.Config{
-		Limiter: n.limiter, Catalog: w.store, Guard: guard.New(w.store, nil), Logger: log,
+		Limiter: n.limiter, Catalog: w.store, Guard: guard.New(w.store, nil), Logger: log, Activity: n.activity,
 		Cluster: n.report, ClusterID: func() string { return "memory" },
 		Ready: func() []api.ReadinessCheck { return []api.ReadinessCheck{{OK: n.canServe()}} },
 	})
+	n.handler = handler
 	n.server = httpapi.NewServer(handler, log)
 	n.server.CanServe = n.canServe
 	if hasStreams {
@@ -132,6 +147,15 @@ func (w *wired) startNode(number int, hasStreams bool) *wiredNode {
 	w.t.Cleanup(n.limiter.Close)
 	w.t.Cleanup(n.server.Close)
 	return n
+}
+
+// roundTrip serves a request without a connection.
+func (n *wiredNode) roundTrip(r *http.Request) *http.Response {
+	in := httptest.NewRequestWithContext(r.Context(), r.Method, r.URL.String(), r.Body)
+	in.Header = r.Header
+	recorder := httptest.NewRecorder()
+	n.handler.ServeHTTP(recorder, in)
+	return recorder.Result()
 }
 
 func (n *wiredNode) canServe() bool { return !n.cannotServe.Load() && n.cluster.leader.Load() >= 0 }

@@ -121,6 +121,7 @@ var kindNames = map[reflect.Kind]string{
 	reflect.Bool:   "true or false",
 	reflect.Int:    "a whole number",
 	reflect.Int64:  "a whole number below 2^63",
+	reflect.Uint32: "a whole number from 0 to 2^32-1",
 	reflect.Uint64: "a positive whole number",
 }
 

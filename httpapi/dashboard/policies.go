@@ -44,12 +44,6 @@ func (t *policyTable) loadBusiest(req *pageRequest) error {
 	return nil
 }
 
-// MayMissTakes reports whether a policy may have takes that no node sees, because its mode serves them from memory.
-func (t policyTable) MayMissTakes() bool {
-	isPartial := t.After != ""
-	return isPartial || slices.ContainsFunc(t.Policies, func(p api.Policy) bool { return p.Mode != api.ModeStrict })
-}
-
 func sortByTraffic(policies []api.Policy, t traffic) {
 	slices.SortFunc(policies, func(a, b api.Policy) int { return t.busierFirst(a.Name, b.Name) })
 }

@@ -85,7 +85,7 @@ func TestTopKeysAgreeWithTheDenialRecordInEveryMode(t *testing.T) {
 		}
 		for i := range 40 {
 			f.takeOverHTTP(i, name, "banned")
-			f.take(name, "go-client", 5) // only some of these reach a node
+			f.take(name, "go-client", 5)
 		}
 		keys := f.awaitAgreement(name)
 		testutil.Between(t, name+": the banned key's denials", keys["banned"].Denied, 1, 40)
@@ -94,10 +94,7 @@ func TestTopKeysAgreeWithTheDenialRecordInEveryMode(t *testing.T) {
 
 		page := textOf(f.page("/ui/policies/" + name))
 		wantInOrder(t, page, "Most denied keys", fmt.Sprint("crawler ", name, " ", want.Taken), "Heaviest keys")
-		hasNote := strings.Contains(page, "Go clients and edges decide from memory")
-		testutil.Equal(t, name+": the note", hasNote, strings.Contains(settings, "mode") && name != "strict")
 	}
-	f.page("/ui/", "Go clients and edges decide from memory")
 }
 
 func TestTopKeysAgreeWithTheDenialRecordInAnOutage(t *testing.T) {

@@ -29,8 +29,8 @@
 //	                                       recent slow reply           each retry doubles the threshold
 //
 //	expectBytes (TestConnectionsThatAFirewallHasForgottenAreReplacedTogether)
-//	  no bytes after a ping or other       2 s                         close the node's connections and fail their
-//	  non-batch call                                                   calls
+//	  no bytes after a ping or a request   2 s                         close the node's connections and fail their
+//	  for routes                                                       calls
 //
 //	ReconnectIfRejectionsPersist (TestAClientFollowsANameToAnotherNode)
 //	  Draining, or a redirect to the same  recurs after 1 to 3 s with  reconnect (not with OnlyEndpoints)

@@ -23,7 +23,7 @@ func (l *link) callPooled(ctx context.Context, c call) answer {
 	start := time.Now()
 	own, cancel := context.WithTimeout(l.ctx, requestLife)
 	own = httptrace.WithClientTrace(own, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) {
-		if !isSent.Swap(true) && !c.kind.IsBatch() {
+		if !isSent.Swap(true) && c.isQuestion() {
 			l.expectBytes()
 		}
 	}})

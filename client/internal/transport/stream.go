@@ -66,7 +66,7 @@ func (s *stream) call(ctx context.Context, ended <-chan struct{}, c call) answer
 	if c.kind == callReady {
 		c.kind = wire.CallPing
 	}
-	if !c.kind.IsBatch() {
+	if c.isQuestion() {
 		s.link.expectBytes()
 	}
 	id, answered := s.expect()

@@ -77,7 +77,7 @@ func clusterDenies(op *wire.Op) bool { return op.MaxWaitMS != 0 || op.Overdraw }
 //
 // It decides the takes of hot keys, and refunds of tokens that the cluster doesn't know to be spent. For other
 // operations, it is like [Table.LeaveToCluster].
-func (t *Table) Before(policy string, op *wire.Op, set *wire.LimitSet) Decision {
+func (t *Table) Before(policy string, op *wire.Op, set *wire.LimitSet) (d Decision) {
 	e := t.find(policy, op.Key)
 	if e == nil {
 		return Decision{Verdict: Undecided}
@@ -88,10 +88,13 @@ func (t *Table) Before(policy string, op *wire.Op, set *wire.LimitSet) Decision 
 		return e.flushKey(now)
 	case op.Kind == wire.Take && CanDecide(op) && t.attempts.before(policy, op) == nil:
 		e.countTake()
-		if !clusterDenies(op) {
-			return e.spender.take(now, op.Cost) // saves a slow copy of the decision
+		if clusterDenies(op) {
+			d = e.take(now, op.Cost, true)
+		} else {
+			d = e.spender.take(now, op.Cost) // saves a slow copy of the decision
 		}
-		return e.take(now, op.Cost, true)
+		e.addToTally(&d, op.Cost)
+		return d
 	case op.Kind == wire.Refund && CanDecide(op):
 		return e.refund(now, op)
 	}
@@ -178,6 +181,7 @@ func (d Decision) Poll() Decision {
 		if d.Verdict == Denied && d.Source == wire.FromLease && !d.guessed && d.LastState.available() >= cost {
 			d = e.awaitLease(cost)
 		}
+		e.addToTally(&d, cost)
 	default:
 		d = e.flushKey(e.table.now())
 	}

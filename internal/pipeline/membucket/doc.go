@@ -57,6 +57,7 @@
 //	├ room                gives each policy a fair share of the table (room.go)
 //	├ localBucket         a key's last known level, for an outage (local.go)
 //	└ entry               one hot key, with its timer and its requests (entry.go, request.go)
+//	  ├ tally             counts its takes for monitoring (tally.go)
 //	  ├ fastPath          decides without a lock (fastpath.go), from
 //	  │ ├ allowance       tokens that may be spent, in an atomic counter, with their receipts (receipts.go), or
 //	  │ └ denial          a recent denial

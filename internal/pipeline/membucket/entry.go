@@ -32,6 +32,7 @@ type entry struct {
 	revision atomic.Uint64                 // of state.Set
 	current  atomic.Pointer[wire.LimitSet] // the catalog's newest set that is known to say the same; see follows
 	takes    atomic.Int32                  // since countedSince; stops at about hotTakes
+	tally    tally
 
 	mu           sync.Mutex
 	retired      bool

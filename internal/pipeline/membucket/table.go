@@ -23,6 +23,9 @@ type Config struct {
 	// Policy returns the limits that the caller would pass to [Table.AfterOutage], or nil. Set it if the caller doesn't
 	// know which keys have overrides.
 	Policy func(name string) *wire.LimitSet
+	// OnTally is called for the first take since the last [Table.Tallies]. It must not block. If it is nil, the table
+	// counts no takes.
+	OnTally func()
 	// TimeOfDay returns the nanoseconds since 1970. It is used until the cluster has told its own time. The default is
 	// the machine's clock.
 	TimeOfDay func() int64
@@ -40,6 +43,7 @@ type Table struct {
 	nLocals  atomic.Int64 // their number
 	recent   recentTakes
 	attempts attempts
+	tallied  tallyList
 	trip     roundTrip
 	stopped  atomic.Bool // StopSpending was called; set with mu held
 	gaveUp   atomic.Bool // Close has stopped waiting, so failed reports are not repeated

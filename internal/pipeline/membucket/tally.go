@@ -1,0 +1,103 @@
+package membucket
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// tally counts the takes that an entry has decided since the last [Table.Tallies]. Only monitoring uses it.
+//
+// A take first adds to the counters, and then checks isListed. Tallies first clears isListed, and then reads the
+// counters. Each take is therefore collected exactly once, even if its entry has left the table.
+type tally struct {
+	allowed, denied atomic.Uint32
+	surplus         atomic.Uint64 // tokens beyond one per allowed take, so that most takes write only one counter
+	isListed        atomic.Bool   // in tallyList.entries
+
+	// These describe one of the denied takes. tallyList.mu guards them.
+	limitName string
+	cost      int64
+}
+
+// tallyList has the entries whose tallies may not be zero.
+type tallyList struct {
+	mu      sync.Mutex
+	entries []*entry
+}
+
+// addToTally counts a take if d has decided it.
+func (e *entry) addToTally(d *Decision, cost int64) {
+	if e.table.cfg.OnTally == nil || !d.Decided() {
+		return
+	}
+	t := &e.tally
+	if d.Verdict == Denied {
+		if t.denied.Load() == 0 {
+			e.describeDenial(d, cost)
+		}
+		t.denied.Add(1)
+	} else {
+		t.allowed.Add(1)
+		if cost > 1 {
+			t.surplus.Add(uint64(cost - 1))
+		}
+	}
+	if !t.isListed.Load() && !t.isListed.Swap(true) {
+		e.table.list(e)
+	}
+}
+
+func (e *entry) describeDenial(d *Decision, cost int64) {
+	e.table.tallied.mu.Lock()
+	defer e.table.tallied.mu.Unlock()
+	e.tally.limitName = d.LastState.Set.Limits[d.Binding].Name
+	e.tally.cost = cost
+}
+
+func (t *Table) list(e *entry) {
+	t.tallied.mu.Lock()
+	isFirst := len(t.tallied.entries) == 0
+	t.tallied.entries = append(t.tallied.entries, e)
+	t.tallied.mu.Unlock()
+	if isFirst {
+		t.cfg.OnTally()
+	}
+}
+
+// Tallies returns the takes that leases and soft buckets have decided since its last call. It leaves out the decisions
+// of [Table.AfterOutage], because the cluster may have counted those takes already.
+func (t *Table) Tallies() []api.Tally {
+	t.tallied.mu.Lock()
+	entries := t.tallied.entries
+	t.tallied.entries = nil
+	t.tallied.mu.Unlock()
+	rows := make([]api.Tally, 0, len(entries))
+	for _, e := range entries {
+		if row := e.collectTally(); row.Tokens > 0 || row.Denied > 0 {
+			rows = append(rows, row)
+		}
+	}
+	return rows
+}
+
+func (e *entry) collectTally() api.Tally {
+	t := &e.tally
+	t.isListed.Store(false)
+	row := api.Tally{
+		Policy: e.policy, Key: e.key, Source: api.SourceLease, Allowed: t.allowed.Swap(0), Denied: t.denied.Swap(0),
+	}
+	row.Tokens = uint64(row.Allowed) + t.surplus.Swap(0)
+	if e.mode == wire.ModeSoft {
+		row.Source = api.SourceSoft
+	}
+	if row.Denied > 0 {
+		e.table.tallied.mu.Lock()
+		defer e.table.tallied.mu.Unlock()
+		row.LimitName = t.limitName
+		row.Cost = t.cost
+	}
+	return row
+}
