@@ -7,13 +7,16 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	common "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
 	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/process"
 )
@@ -21,6 +24,7 @@ import (
 const (
 	callers     = 64
 	callsPerRun = 2000
+	plainTake   = "take" // the call with which the others are compared
 )
 
 // A call is what an application does for one request. The SDKs' scripts receive it as JSON.
@@ -28,21 +32,34 @@ type call struct {
 	name     string
 	Op       string `json:"op"`
 	Policy   string `json:"policy"`
-	Also     string `json:"also,omitempty"` // a second policy for the same key
+	Also     string `json:"also,omitempty"`  // a second policy for the same key
+	Waits    bool   `json:"waits,omitempty"` // it may wait, and all callers use one key
 	isDenied bool
+	only     []string // the interfaces that have this call, unless all clients do
 }
 
 var calls = []call{
-	{name: "take", Op: "take", Policy: "bucket"},
+	{name: plainTake, Op: "take", Policy: "bucket"},
 	{name: "take, sliding window", Op: "take", Policy: "sliding"},
 	{name: "take, billed with a plan", Op: "take", Policy: "billed"},
 	{name: "take, denied", Op: "take", Policy: "once", isDenied: true},
 	{name: "take, two budgets", Op: "take", Policy: "bucket", Also: "billed"},
+	{name: "take, 100 inline limits", Op: "inline", only: []string{"Go", "JSON"}},
+	{name: "atomic batch of two", Op: "atomic", Policy: "bucket", Also: "sliding"},
+	{name: "Flask-Limiter hit", Op: "hit", Policy: "bucket", only: []string{pythonThreads}},
+	{name: "Flask-Limiter hit, headers", Op: "headers", Policy: "bucket", only: []string{pythonThreads}},
 	{name: "peek", Op: "peek", Policy: "bucket"},
 	{name: "refund", Op: "refund", Policy: "bucket"},
 	{name: "reserve and commit", Op: "reserve", Policy: "billed"},
 	{name: "permit and release", Op: "permit", Policy: "slots"},
+	{name: "waiting reservation, one key", Op: "reserve", Policy: "bucket", Waits: true, only: clients},
+	{name: "waiting permit, one key", Op: "permit", Policy: "slots", Waits: true, only: clients},
 }
+
+var clients = []string{"Go", nodeJS, pythonThreads, pythonAsyncio}
+
+// sharedKey is the key of all calls that wait. The SDKs' scripts use it too.
+const sharedKey = "jobs"
 
 func callJobs() (jobs []job) {
 	for _, c := range calls {
@@ -63,12 +80,18 @@ func callJobs() (jobs []job) {
 			add("Redis", inRedis)
 			add("Envoy", inEnvoy)
 		}
-		if c.name == "take" {
+		if c.name == plainTake {
 			add("reverse proxy", inProxy)
 		}
+		jobs = slices.DeleteFunc(jobs, func(j job) bool {
+			return j.feature == c.name && c.only != nil && !slices.Contains(c.only, j.via)
+		})
 	}
 	return jobs
 }
+
+// inlineRate returns one of 100 rates. A key always has the same one.
+func inlineRate(key string) int64 { return 1_000_000 + int64(api.Hash(key)%100) }
 
 // together makes n calls from all callers.
 func together(n int, one func() error) error {
@@ -101,7 +124,21 @@ func (c call) status() int {
 }
 
 func inGo(ctx context.Context, w *world, c call, key string) error {
+	var opts []client.TakeOption
+	if c.Waits {
+		key = sharedKey
+		opts = append(opts, client.MaxWait(time.Minute))
+	}
 	switch c.Op {
+	case "inline":
+		opts = append(opts, client.NamedInline("api", api.Limit{Rate: inlineRate(key), Per: api.Duration(time.Hour)}))
+	case "atomic":
+		pair := []client.Request{{Policy: c.Policy, Key: key}, {Policy: c.Also, Key: key}}
+		results, err := w.client.TakeBatch(ctx, pair, client.Atomic())
+		if err != nil {
+			return err
+		}
+		return cmp.Or(results[0].Err, c.expect(results[0].Allowed))
 	case "peek":
 		_, err := w.client.Peek(ctx, c.Policy, key)
 		return err
@@ -109,19 +146,18 @@ func inGo(ctx context.Context, w *world, c call, key string) error {
 		_, err := w.client.RefundN(ctx, c.Policy, key, 1)
 		return err
 	case "reserve":
-		r, err := w.client.Reserve(ctx, c.Policy, key, 2)
+		r, err := w.client.Reserve(ctx, c.Policy, key, 2, opts...)
 		if err == nil {
 			_, err = r.Commit(ctx, 1)
 		}
 		return err
 	case "permit":
-		p, err := w.client.Acquire(ctx, c.Policy, key)
+		p, err := w.client.Acquire(ctx, c.Policy, key, opts...)
 		if err == nil {
 			err = p.Release(ctx)
 		}
 		return err
 	}
-	var opts []client.TakeOption
 	if c.Also != "" {
 		opts = append(opts, client.Also(c.Also, key))
 	}
@@ -134,6 +170,7 @@ func inJSON(ctx context.Context, w *world, c call, key string) error {
 		Allowed     bool   `json:"allowed"`
 		Reservation string `json:"reservation_id"`
 		Permit      string `json:"permit_id"`
+		Results     []struct{ Allowed bool }
 	}
 	post := func(path, body string) error {
 		reply, err := send(ctx, http.MethodPost, w.node.URL()+"/v1/"+path, body, "", http.StatusOK)
@@ -141,6 +178,15 @@ func inJSON(ctx context.Context, w *world, c call, key string) error {
 	}
 	fields := fmt.Sprintf(`"policy":%q,"key":%q`, c.Policy, key)
 	switch {
+	case c.Op == "inline":
+		c.Op = "take"
+		fields = fmt.Sprintf(`"name":"api","key":%q,"limits":[{"rate":%d,"per":"1h"}]`, key, inlineRate(key))
+	case c.Op == "atomic":
+		body := fmt.Sprintf(`{"atomic":true,"requests":[{%s},{"policy":%q,"key":%q}]}`, fields, c.Also, key)
+		if err := post("take/batch", body); err != nil {
+			return err
+		}
+		return c.expect(result.Results[0].Allowed)
 	case c.Op == "reserve":
 		if err := post("reservations", "{"+fields+`,"cost":2}`); err != nil {
 			return err

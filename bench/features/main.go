@@ -1,6 +1,7 @@
 // Command features prints the CPU time of each feature through each interface, at a usual size and at ten times that.
-// A question about one key should not grow, and a job on all keys should grow tenfold. It then compares the CPU time of
-// the Node.js middleware with rate-limiter-flexible.
+// A question about one key should not grow, and a job on all keys should grow tenfold. Calls also get their ratio to a
+// plain take through the same interface. It then compares the CPU time of the Node.js middleware with
+// rate-limiter-flexible.
 //
 //	make features
 //	make features FEATURES="-size 100000 -only dashboard"
@@ -41,6 +42,11 @@ type job struct {
 // cost is the CPU time of an operation.
 type cost struct{ node, rest time.Duration }
 
+// over formats the ratio of two costs.
+func (c cost) over(other cost) string {
+	return fmt.Sprintf("%.1f", float64(c.node+c.rest)/float64(other.node+other.rest))
+}
+
 func main() {
 	log.SetFlags(0)
 	o := options{only: new(regexp.Regexp)}
@@ -62,8 +68,14 @@ func (o options) selects(feature, via string) bool {
 }
 
 func run(ctx context.Context, o options, out io.Writer) error {
-	jobs := slices.DeleteFunc(append(callJobs(), operatorJobs()...), func(j job) bool {
-		return !o.selects(j.feature, j.via)
+	jobs := append(callJobs(), operatorJobs()...)
+	needsTake := map[string]bool{} // by interface
+	for _, j := range jobs {
+		needsTake[j.via] = needsTake[j.via] || o.selects(j.feature, j.via)
+	}
+	jobs = slices.DeleteFunc(jobs, func(j job) bool {
+		isBaseline := j.feature == plainTake && needsTake[j.via]
+		return !isBaseline && !o.selects(j.feature, j.via)
 	})
 	if len(jobs) > 0 {
 		if err := runJobs(ctx, o, jobs, out); err != nil {
@@ -100,17 +112,25 @@ func runJobs(ctx context.Context, o options, jobs []job, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	const row = "%-28s %-16s %10v %10v %10v %10v %7v\n"
+	const row = "%-28s %-16s %10v %10v %10v %10v %7v %8v\n"
 	fmt.Fprintf(out, "Microseconds of CPU time per operation, with %d and %d customers\n", usual.size, large.size)
-	fmt.Fprintf(out, row, "feature", "interface", "node", "rest", "node ×10", "rest ×10", "growth")
+	fmt.Fprintf(out, row, "feature", "interface", "node", "rest", "node ×10", "rest ×10", "growth", "× take")
+	takes := map[string]cost{} // by interface
 	for _, j := range jobs {
 		a, errUsual := measure(ctx, usual, j)
 		b, errLarge := measure(ctx, large, j)
 		if err := cmp.Or(errUsual, errLarge); err != nil {
 			return fmt.Errorf("%s through %s: %w", j.feature, j.via, err)
 		}
+		if j.feature == plainTake {
+			takes[j.via] = a
+		}
+		toTake := ""
+		if take, ok := takes[j.via]; ok {
+			toTake = a.over(take)
+		}
 		fmt.Fprintf(out, row, j.feature, j.via, a.node.Microseconds(), a.rest.Microseconds(), b.node.Microseconds(),
-			b.rest.Microseconds(), fmt.Sprintf("%.1f", float64(b.node+b.rest)/float64(a.node+a.rest)))
+			b.rest.Microseconds(), b.over(a), toTake)
 	}
 	return nil
 }

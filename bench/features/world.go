@@ -70,7 +70,7 @@ func newWorld(ctx context.Context, o options, size int) (w *world, err error) {
 		return w, err
 	}
 	redisAddr := process.FreeAddr()
-	nodes := process.NewCluster(o.bin, w.dir, 1, "--redis-addr="+redisAddr)
+	nodes := process.NewCluster(o.bin, w.dir, 1, "--redis-addr="+redisAddr, "--allow-inline-limits")
 	if err := nodes.Start(ctx); err != nil {
 		return w, err
 	}

@@ -9,10 +9,17 @@ let keys = 0;
 
 const operations = {
   take: ({ policy, also }, key) => client.take(policy, key, also ? { also: [{ policy: also, key }] } : {}),
+  atomic: async ({ policy, also }, key) => {
+    const takes = [policy, also].map((name) => ({ policy: name, key }));
+    const [result] = await client.takeBatch(takes, { atomic: true });
+    if (result instanceof Error) throw result;
+    return result;
+  },
   peek: ({ policy }, key) => client.peek(policy, key),
   refund: ({ policy }, key) => client.refund(policy, key),
-  reserve: ({ policy }, key) => client.withReservation(policy, key, 2, (reservation) => reservation.commit(1)),
-  permit: ({ policy }, key) => client.withPermit(policy, key, {}, () => {}),
+  reserve: ({ policy }, key, wait) =>
+    client.withReservation(policy, key, { cost: 2, ...wait }, (reservation) => reservation.commit(1)),
+  permit: ({ policy }, key, wait) => client.withPermit(policy, key, wait, () => {}),
 };
 
 for await (const line of createInterface(process.stdin)) {
@@ -21,7 +28,8 @@ for await (const line of createInterface(process.stdin)) {
   let denials = 0;
   const caller = async () => {
     while (left-- > 0) {
-      const result = await operations[call.op](call, `{c${keys++ % customers}}k`);
+      const key = call.waits ? "jobs" : `{c${keys++ % customers}}k`;
+      const result = await operations[call.op](call, key, call.waits ? { maxWaitMs: 60_000 } : {});
       if (result?.allowed === false) denials++;
     }
   };
