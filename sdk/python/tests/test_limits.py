@@ -271,3 +271,25 @@ def test_a_limit_with_overage_denies_nothing(endpoints, policy, others, passes):
     limiter, item = limits.strategies.FixedWindowRateLimiter(storage), limits.parse("2/month")
     with storage.client:  # with deduct_when, Flask-Limiter tests first and hits later
         assert sum(limiter.test(item, "k") and limiter.hit(item, "k") for _ in range(6)) == passes
+
+
+def test_get_expiry_reuses_the_answer_of_get_once_for_the_same_key_and_cost(endpoints, policy, monkeypatch):
+    storage = storage_from_string(uri(endpoints, policy(3)))
+    strategy, limit = limits.strategies.FixedWindowRateLimiter(storage), limits.parse("3/day")
+    asked, explain = [], storage._explain
+    monkeypatch.setattr(storage, "_explain", lambda key, cost: asked.append(cost) or explain(key, cost))
+
+    def costs_asked(*calls):
+        asked.clear()
+        for call, user in calls:
+            call(limit.key_for(user))
+        return asked
+
+    get, get_expiry = storage.get, storage.get_expiry
+    assert strategy.hit(limit, "ann")
+    assert costs_asked((get, "ann"), (get_expiry, "ann")) == [1]
+    assert costs_asked((get, "ann"), (get, "ann"), (get_expiry, "ann"), (get_expiry, "ann")) == [1, 1, 1]
+    assert costs_asked((get, "ann"), (get_expiry, "bob")) == [1, 1]
+    assert costs_asked((get, "ann"), (lambda key: storage.incr(key, 0), "ann"), (get_expiry, "ann")) == [1, 1]
+    assert not strategy.hit(limit, "ann", cost=2)
+    assert costs_asked((get, "ann"), (get_expiry, "ann")) == [1, 2]
