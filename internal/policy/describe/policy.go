@@ -81,8 +81,9 @@ func Blocks(durations []api.Duration) string {
 	return strings.Join(list, ", then ")
 }
 
-// EnforcementWarning warns that the whole cluster denies nothing.
+// EnforcementWarning warns that no policy denies takes.
 func EnforcementWarning(enforcement string) string {
-	return fmt.Sprintf("Enforcement is %s for the whole cluster: no take is denied. "+
+	return fmt.Sprintf("Enforcement is %s for the whole cluster: no policy denies takes. "+
+		"Inline, Envoy and Redis limits without a policy still apply. "+
 		"To resume enforcement, run 'rlstore cluster enforcement enforce'.", enforcement)
 }

@@ -27,13 +27,14 @@ func newEnforcement(a *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "enforcement [VALUE]",
 		Short: "Show or set cluster-wide enforcement",
-		Long: `Show or set enforcement for the whole cluster. VALUE is one of:
+		Long: `Show or set enforcement for all policies. VALUE is one of:
 
   enforce  each policy follows its own "enforcement" setting (default)
-  shadow   no take is denied, but responses show which ones would have been
-  off      takes are always allowed and not counted
+  shadow   policies deny no takes, but responses show which ones they would have denied
+  off      policies allow all takes and don't count them
 
-This has no effect on policies that are already more lenient.`,
+This has no effect on policies that are already more lenient, or on limits without a policy: inline
+limits, and those of Envoy and Redis clients.`,
 		Example: `  rlstore cluster enforcement
   rlstore cluster enforcement shadow --reason "investigating wrong denials"`,
 		Annotations: cli.Traits(cli.ShowsOrSets),
@@ -68,7 +69,7 @@ func runEnforcement(ctx context.Context, a *cli.App, c *client.Client, o *cli.Ed
 		return err
 	}
 	if len(args) > 0 && args[0] != api.EnforcementEnforce {
-		fmt.Fprintln(a.Stderr, "warning: all takes are allowed until you run 'rlstore cluster enforcement enforce'")
+		fmt.Fprintln(a.Stderr, "warning:", describe.EnforcementWarning(args[0]))
 	}
 	return a.Print(e, func(w io.Writer) {
 		fmt.Fprint(w, e.Enforcement)
