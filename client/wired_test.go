@@ -131,7 +131,7 @@ func (w *wired) startNode(number int, hasStreams bool) *wiredNode {
 		LimitSet: n.LimitSet, Registerer: n.metrics, Denials: denials.NewLog(w.t.TempDir(), 1<<20),
 	})
 	n.activity = &activity.Cluster{NodeID: strconv.Itoa(number), Recorder: recorder}
-	n.limiter = limiter.New(limiter.Config{Catalog: n, Shards: n, Logger: log, Recorder: recorder})
+	n.limiter = limiter.New(limiter.Config{Catalog: n, Shards: n, Logger: log, Recorder: recorder, AllowInline: true})
 	handler := httpapi.New(httpapi.Config{
 		Limiter: n.limiter, Catalog: w.store, Guard: guard.New(w.store, nil), Logger: log, Activity: n.activity,
 		Cluster: n.report, ClusterID: func() string { return "memory" },

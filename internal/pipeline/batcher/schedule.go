@@ -83,7 +83,7 @@ func (l load) next() (_ action, delay time.Duration) {
 		return sendNow, 0
 	case l.inFlight >= l.places: // it would wait for a connection, so it may as well grow
 		return awaitEvent, 0
-	case l.queued > 1: // only the last batch can grow
+	case l.queued > 1: // usually, only the last batch can grow
 		return sendNow, 0
 	case !hasRoom:
 		return awaitEvent, 0

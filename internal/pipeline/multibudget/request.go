@@ -19,7 +19,7 @@ import (
 type Request struct {
 	wire.Op        // for its own budget; PolicyIndex and Budget are unused
 	Policy  string // a name; "" for an operation on a hold
-	Inline  string // a JSON array of limits, instead of Policy
+	Inline  string // limits instead of Policy, as in [wire.PolicyRef]
 
 	Also     []api.Budget  // further budgets
 	Receipts wire.Receipts // for a refund with Also: one for each budget, or nil
