@@ -9,8 +9,10 @@ import (
 	"net/http/httptest"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rlhttp"
 	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -93,4 +95,21 @@ func Example_limitsFromADatabase() {
 	d, _ := c.Take(ctx, "api", "acme", 1000)
 	fmt.Println(d.Allowed, d.Remaining, d.Limit, err)
 	// Output: false 850 1000 <nil>
+}
+
+func Example_limitsWithEachTake() {
+	store, _ := rltest.Open("")
+	defer store.Close()
+	c, ctx := store.Client(), context.Background()
+	for _, customer := range []struct {
+		ID   string
+		Rate int64
+	}{{"acme", 2}, {"acme", 1}} {
+		limit := api.Limit{Rate: customer.Rate, Per: api.Duration(time.Hour)}
+		d, err := c.Take(ctx, "", customer.ID, 1, client.NamedInline("api", limit))
+		fmt.Println(d.Allowed, err)
+	}
+	// Output:
+	// true <nil>
+	// false <nil>
 }
