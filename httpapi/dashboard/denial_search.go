@@ -16,7 +16,7 @@ import (
 type denialSearch struct {
 	Table denialTable
 	Form  form
-	IsCut bool // older denials may match too
+	IsCut bool // further rows may match too
 }
 
 const denialRows = 100
@@ -28,22 +28,17 @@ func denialsPage(req *pageRequest) (any, error) {
 		req.Problem = mistake.Problem
 		return denialSearch{Form: mistake}, nil
 	}
-	limit, hidesShadows := denialRows, req.FormValue("real") != ""
-	if hidesShadows { // the API has no such filter
-		limit = api.MaxDenials
-	}
-	query.Set("limit", strconv.Itoa(limit))
+	query.Set("limit", strconv.Itoa(denialRows))
+	query.Set("shadowed", strconv.FormatBool(req.FormValue("real") == ""))
 	if err := t.load(req, query); err != nil {
 		return nil, err
 	}
-	isCut := len(t.Denials) == limit
-	t.Denials = slices.DeleteFunc(t.Denials, func(d api.Denial) bool { return hidesShadows && d.Shadowed })
 	if slices.ContainsFunc(t.Incomplete, func(gap string) bool { return strings.Contains(gap, "could not be read") }) {
 		req.noteOutage()
 	}
-	if len(t.Denials) > 0 || isCut {
+	if len(t.Denials) > 0 {
 		t.loadPolicies(req)
-		return denialSearch{Table: t, IsCut: isCut}, nil
+		return denialSearch{Table: t, IsCut: len(t.Denials) == denialRows}, nil
 	}
 
 	// Only an empty result shows a mistake: keys can have spaces, and deleted policies keep their denials.
@@ -95,7 +90,7 @@ func pageOfLikelyFilter(req *pageRequest, query url.Values) redirect {
 
 // denialQuery returns the parameters of GET /v1/denials that the form asks for, or the form's mistake.
 func denialQuery(req *pageRequest) (query url.Values, mistake form) {
-	query = req.filledIn("key")
+	query = req.filledIn("key", "by")
 	check := func(field string, err error) {
 		if err != nil {
 			mistake = form{Problem: api.AsProblem(err), field: field}

@@ -1,11 +1,15 @@
 package dashboard_test
 
 import (
+	"fmt"
 	"regexp"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/server/config"
 )
@@ -67,4 +71,37 @@ func TestTheDenialFilterTriesAnotherCase(t *testing.T) {
 	testutil.Contains(t, "a tag as the key", f.open("/ui/denials?key=Acme"), `name="tag" value="acme"`, "{acme}k1")
 	f.take("shop/api", "User:42", 1)
 	f.page("/ui/denials?key=User:42", "No denials found")
+}
+
+// takeMany sends the takes of n keys, which are numbered after a prefix, some times each.
+func (f *fixture) takeMany(policy, prefix string, n, times int) {
+	f.t.Helper()
+	var takes []client.Request
+	for i := range n {
+		takes = append(takes, client.Request{Policy: policy, Key: fmt.Sprint(prefix, i)})
+	}
+	for range times {
+		for batch := range slices.Chunk(takes, 500) {
+			_, err := f.TakeBatch(f.t.Context(), batch)
+			testutil.Must(f.t, err)
+		}
+	}
+}
+
+func TestDenialsCanShowTheMostDeniedKeys(t *testing.T) {
+	f := newFixture(t, 1, config.Config{})
+	f.takeMany("shop/api", "worst", 1, 33)
+	testutil.Eventually(t, "the worst key is no longer among the newest", func() bool {
+		f.takeMany("shop/api", "other", 150, 1)
+		return !strings.Contains(f.page("/ui/denials"), "worst0")
+	})
+	page := f.follow("/ui/find?in=denials", "key=&by=count")
+	wantInOrder(t, page, "Count", "worst0", " 30 ", "other", "There may be more rows")
+}
+
+func TestRealDenialsAreFoundBehindManyShadowOnes(t *testing.T) {
+	f := newFixture(t, 1, config.Config{})
+	f.put("trial", "{limits: [{rate: 1, per: 24h}], enforcement: shadow}")
+	f.takeMany("trial", "served", api.MaxDenials+50, 2)
+	wantWithout(t, f.page("/ui/denials?real=true", "user:42"), "served", "more rows")
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -19,7 +21,7 @@ func threeNodes(t *testing.T, relay func(node string, q query) (query, bool)) (*
 	var nodes []*Cluster
 	var logs []*denials.Log
 	for i := range 3 {
-		logs = append(logs, denials.NewLog(t.TempDir(), 1<<20))
+		logs = append(logs, denials.NewLog(t.TempDir(), 16<<20))
 		recorder := NewRecorder(Config{LimitSet: noPolicy, Denials: logs[i]})
 		nodes = append(nodes, &Cluster{NodeID: fmt.Sprint("n", i+1), Recorder: recorder})
 	}
@@ -88,4 +90,74 @@ func TestNodesThatDoNotCompleteTheirRowsStillCount(t *testing.T) {
 		testutil.Equal(t, "the count of "+d.Key, d.Count, rows[d.Key].Count)
 	}
 	testutil.Equal(t, "the missing nodes", fmt.Sprint(list.Missing), "[n3]")
+}
+
+// withOldNode relays queries so that n2 reads them as 0.18.0 does.
+func withOldNode(node string, q query) (query, bool) {
+	if node == "n2" {
+		q.Denials = new(*q.Denials)
+		q.Denials.ByCount = false
+		q.Denials.HideShadowed = false
+	}
+	return q, true
+}
+
+func TestARankingHasTheHighestSumsOfAllNodes(t *testing.T) {
+	c, logs := threeNodes(t, withOldNode)
+	rng, start := rand.New(rand.NewPCG(testutil.Seed(t), 0)), time.Now().Add(-24*time.Hour)
+	idOf := func(d *api.Denial) string { return fmt.Sprint(d.Policy, " ", d.Key, " ", d.Shadowed) }
+	sums := map[string]uint64{}
+	for i := range 3000 {
+		d := &api.Denial{
+			Policy: fmt.Sprint("p", rng.IntN(2)), Key: fmt.Sprint("k", rng.IntN(100)),
+			LimitName: fmt.Sprint("l", rng.IntN(2)), Shadowed: rng.IntN(2) == 0,
+		}
+		logs[rng.IntN(len(logs))].AddRepeated(start.Add(time.Duration(i)*10*time.Second), d, 1)
+		sums[idOf(d)]++
+	}
+	highest := slices.Sorted(maps.Values(sums))
+	slices.Reverse(highest)
+	for _, limit := range []int{1, 20} {
+		list := c.Denials(t.Context(), api.DenialQuery{ByCount: true, Limit: limit}, nil)
+		testutil.Equal(t, "the rows", len(list.Denials), limit)
+		testutil.Equal(t, "the gaps", fmt.Sprint(list.Incomplete), "[]")
+		for i, d := range list.Denials {
+			testutil.Equal(t, "the count of "+idOf(&d), d.Count, sums[idOf(&d)])
+			testutil.Equal(t, fmt.Sprint("the count in row ", i), d.Count, highest[i])
+		}
+	}
+}
+
+func TestShadowDenialsNeverHideRealOnesSilently(t *testing.T) {
+	for node, gap := range []string{"[]", "Only some of the denials on n2", "[]"} {
+		c, logs := threeNodes(t, withOldNode)
+		now := time.Now()
+		logs[node].AddRepeated(now.Add(-time.Hour), &api.Denial{Policy: "api", Key: "real"}, 1)
+		for i := range 50 {
+			logs[node].AddRepeated(now, &api.Denial{Policy: "api", Key: fmt.Sprint(i), Shadowed: true}, 2)
+		}
+		list := c.Denials(t.Context(), api.DenialQuery{HideShadowed: true, Limit: 20}, nil)
+		testutil.Contains(t, "the gaps", fmt.Sprint(list.Incomplete), gap)
+		isShadowed := func(d api.Denial) bool { return d.Shadowed }
+		testutil.Equal(t, "a shadow denial is listed", slices.ContainsFunc(list.Denials, isShadowed), false)
+		if gap == "[]" {
+			testutil.Equal(t, "the real denials", len(list.Denials), 1)
+		}
+		list = c.Denials(t.Context(), api.DenialQuery{HideShadowed: true, ByCount: true, Limit: 20}, nil)
+		testutil.Equal(t, "the ranked keys", len(list.Denials), 1)
+	}
+}
+
+func TestARankingNamesTheNodesWithTooManyKeys(t *testing.T) {
+	c, logs := threeNodes(t, withOldNode)
+	for i := range maxRowParts { // in several files, because each takes a limited number of keys
+		if i%1000 == 0 {
+			stopped, stop := context.WithCancel(t.Context())
+			stop()
+			logs[2].Run(stopped, func() bool { return false }, c.removedMembers, time.Now, slog.Default())
+		}
+		logs[2].AddRepeated(time.Now(), &api.Denial{Policy: "api", Key: fmt.Sprint(i)}, 1)
+	}
+	list := c.Denials(t.Context(), api.DenialQuery{ByCount: true, Limit: 1}, nil)
+	testutil.Contains(t, "the gaps", fmt.Sprint(list.Incomplete), "Only some of the denials on n3")
 }

@@ -262,7 +262,8 @@ func TestANewLimitStartsANewRecord(t *testing.T) {
 		wantCounts(t, l, api.DenialQuery{Limit: 9}, 7, 2)
 		list, err := l.Search(t.Context(), api.DenialQuery{Limit: 9}, nil, anyPolicy)
 		testutil.Must(t, err)
-		testutil.Equal(t, "the records of two nodes", len(Merge(9, slices.Values([]api.DenialList{list, list})).Denials), 2)
+		merged := Merge(api.DenialQuery{Limit: 9}, slices.Values([]api.DenialList{list, list}))
+		testutil.Equal(t, "the records of two nodes", len(merged.Denials), 2)
 	}
 }
 
@@ -293,4 +294,26 @@ func TestASearchSaysIfItStopsWithinARun(t *testing.T) {
 		testutil.Equal(t, "a short count", list.Denials[0].Count < maxExtraFiles+5, isCut)
 		testutil.Equal(t, "a warning", slices.Contains(list.Incomplete, MayBeginEarlier), isCut)
 	}
+}
+
+func TestARankingSaysWhenItStopsEarly(t *testing.T) {
+	l := NewLog(t.TempDir(), 1<<30)
+	const periods = maxRanked/maxRecords + 3
+	for period := range periods {
+		for key := range maxRecords {
+			l.AddRepeated(noon.Add(time.Duration(period)*time.Minute), &api.Denial{Key: fmt.Sprint(key)}, uint64(key))
+		}
+		testutil.Must(t, l.flush())
+	}
+	q := api.DenialQuery{ByCount: true, Limit: 1}
+	list, err := l.Search(t.Context(), q, nil, anyPolicy)
+	testutil.Must(t, err)
+	testutil.Contains(t, "the gaps", fmt.Sprint(list.Incomplete), "search a shorter period")
+	testutil.Equal(t, "the first key", list.Denials[0].Key, fmt.Sprint(maxRecords-1))
+
+	q.Until = noon.Add(time.Minute)
+	list, err = l.Search(t.Context(), q, nil, anyPolicy)
+	testutil.Must(t, err)
+	testutil.Equal(t, "the gaps in a shorter period", len(list.Incomplete), 0)
+	testutil.Equal(t, "its highest count", list.Denials[0].Count, 2*(maxRecords-1))
 }

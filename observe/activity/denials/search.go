@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"iter"
 	"os"
 	"slices"
@@ -20,6 +21,8 @@ const (
 	// maxExtraFiles is how many files a search reads after its page is full, to find the start of its runs.
 	// Without a bound, every search would read all files during a long flood.
 	maxExtraFiles = 64
+	// maxRanked is how many records a search by count adds up before it stops. Decoding them takes about a second.
+	maxRanked = 200_000
 )
 
 // MayBeginEarlier is the entry in [api.DenialList.Incomplete] for a search that has stopped within a run.
@@ -31,8 +34,8 @@ type Shown struct {
 	First time.Time       `json:"first"` // of the earliest row
 }
 
-// Search returns the newest records that match q and whose policy passes match. Unless shown is nil, it returns only
-// the records of those keys.
+// Search returns the first rows of the records that match q and whose policy passes match. Unless shown is nil, it
+// returns only the records of those keys.
 func (l *Log) Search(
 	ctx context.Context, q api.DenialQuery, shown *Shown, match func(policy string) bool,
 ) (api.DenialList, error) {
@@ -43,6 +46,7 @@ func (l *Log) Search(
 		case !match(policy) && !match(d.Policy): // "api" includes "api:anonymous", but not the reverse
 		case d.Key == "":
 			out.Unrecorded += d.Count
+		case q.HideShadowed && d.Shadowed:
 		case matchesKey(q, d.Key) && (shown == nil || shown.Keys[d.Key]):
 			out.Denials = append(out.Denials, *d)
 		}
@@ -66,9 +70,17 @@ func (l *Log) Search(
 		if ctx.Err() != nil {
 			break
 		}
-		out.Denials = newestRuns(out.Denials, q.Limit+1, q.IncludeRule)
-		isFull := len(out.Denials) > q.Limit
-		isWithinRun := slices.ContainsFunc(out.Denials, mayBeginEarlier)
+		if q.ByCount && len(out.Denials) >= maxRanked {
+			out.Incomplete = []string{fmt.Sprintf("There are too many denials to add up, so some before %s UTC are left "+
+				"out; search a shorter period.", oldest.UTC().Format(time.DateTime))}
+			break
+		}
+		var isFull, isWithinRun bool
+		if !q.ByCount { // any record can change a ranking
+			out.Denials = newestRuns(out.Denials, q.Limit+1, q.IncludeRule)
+			isFull = len(out.Denials) > q.Limit
+			isWithinRun = slices.ContainsFunc(out.Denials, mayBeginEarlier)
+		}
 		if isFull && !isWithinRun {
 			break
 		}
@@ -96,7 +108,7 @@ func (l *Log) Search(
 			out.DeletedBefore = oldest
 		}
 	}
-	out.Denials = newestRuns(out.Denials, q.Limit, q.IncludeRule)
+	out.Denials = firstRows(out.Denials, q)
 	if !q.IncludeRule {
 		for i := range out.Denials {
 			out.Denials[i].Source = ""
@@ -123,7 +135,8 @@ func scan(text []byte, q api.DenialQuery, consider func(*api.Denial)) (oldest ti
 	}
 	for line := range bytes.Lines(text) {
 		mayMatch := bytes.Contains(line, wanted) || bytes.Contains(line, []byte(`"key":""`))
-		if !mayMatch && !oldest.IsZero() {
+		isHidden := q.HideShadowed && bytes.Contains(line, []byte(`"shadowed":true`))
+		if (!mayMatch || isHidden) && !oldest.IsZero() {
 			continue
 		}
 		var d api.Denial
@@ -137,6 +150,41 @@ func scan(text []byte, q api.DenialQuery, consider func(*api.Denial)) (oldest ti
 		consider(&d)
 	}
 	return oldest
+}
+
+// firstRows merges records into the rows that q asks for.
+func firstRows(records []api.Denial, q api.DenialQuery) []api.Denial {
+	if q.ByCount {
+		return highestCounts(records, q.Limit)
+	}
+	return newestRuns(records, q.Limit, q.IncludeRule)
+}
+
+// highestCounts adds up the records of each key in each policy, and returns the n highest sums. Shadow denials have
+// separate sums.
+func highestCounts(records []api.Denial, n int) []api.Denial {
+	slices.SortFunc(records, func(a, b api.Denial) int { return a.First.Compare(b.First) })
+	sums := []api.Denial{}
+	index := map[subject]int{} // in sums
+	for _, d := range records {
+		s := subject{policy: d.Policy, key: d.Key, shadowed: d.Shadowed}
+		if i, ok := index[s]; ok {
+			extend(&sums[i], &d)
+			continue
+		}
+		index[s] = len(sums)
+		sums = append(sums, d)
+	}
+	slices.SortStableFunc(sums, func(a, b api.Denial) int { return cmp.Compare(b.Count, a.Count) })
+	return sums[:min(n, len(sums))]
+}
+
+// extend adds a record to a row that starts no later.
+func extend(row, d *api.Denial) {
+	row.Count += d.Count
+	if d.Last.After(row.Last) {
+		row.Last = d.Last
+	}
 }
 
 // newestRuns merges records with the same subject if they are at most maxRunGap apart, and returns the newest n.
@@ -161,10 +209,7 @@ func newestRuns(records []api.Denial, n int, bySource bool) []api.Denial {
 			joined = append(joined, d)
 			continue
 		}
-		joined[i].Count += d.Count
-		if d.Last.After(joined[i].Last) {
-			joined[i].Last = d.Last
-		}
+		extend(&joined[i], &d)
 	}
 	slices.SortStableFunc(joined, func(a, b api.Denial) int { return b.Last.Compare(a.Last) })
 	return joined[:min(n, len(joined))]
@@ -188,8 +233,8 @@ func copyRule(d, original *api.Denial) {
 	}
 }
 
-// Merge returns the newest records from several nodes.
-func Merge(limit int, parts iter.Seq[api.DenialList]) (out api.DenialList) {
+// Merge returns the first rows of several nodes' answers to q.
+func Merge(q api.DenialQuery, parts iter.Seq[api.DenialList]) (out api.DenialList) {
 	for part := range parts {
 		out.Denials = append(out.Denials, part.Denials...)
 		out.Unrecorded += part.Unrecorded
@@ -202,6 +247,9 @@ func Merge(limit int, parts iter.Seq[api.DenialList]) (out api.DenialList) {
 			out.DeletedBefore = part.DeletedBefore
 		}
 	}
-	out.Denials = newestRuns(out.Denials, limit, true)
+	if q.HideShadowed { // 0.18.0 ignores this filter
+		out.Denials = slices.DeleteFunc(out.Denials, func(d api.Denial) bool { return d.Shadowed })
+	}
+	out.Denials = firstRows(out.Denials, q)
 	return out
 }

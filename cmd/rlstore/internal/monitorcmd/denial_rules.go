@@ -19,7 +19,7 @@ const (
 	historyTimeout = 2 * time.Second
 )
 
-// printRules shows the rules behind the newest denials. It leaves standard output alone, because scripts read that.
+// printRules shows the rules behind the first rows. It leaves standard output alone, because scripts read that.
 func printRules(ctx context.Context, a *cli.App, c *client.Client, denials []api.Denial) {
 	shown := denials[:min(maxRuleRows, len(denials))]
 	if len(shown) == 0 {

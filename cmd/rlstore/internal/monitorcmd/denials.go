@@ -14,12 +14,13 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/policy/describe"
+	"github.com/rlstore/rlstore/internal/text/human"
 )
 
 // NewDenials returns the denials command.
 func NewDenials(a *cli.App) *cobra.Command {
 	q := api.DenialQuery{IncludeRule: true}
-	var since, until string
+	var since, until, by string
 	cmd := &cobra.Command{
 		Use:   "denials",
 		Short: "Show which keys were denied, when and why",
@@ -27,11 +28,15 @@ func NewDenials(a *cli.App) *cobra.Command {
 from LEFT onward describe the first of them. SHARD and ENTRY identify the log entry with that
 decision. Times are in this machine's time zone.
 
-A second table, printed to standard error, shows the rule behind each of the newest rows: the source
+With --by count, the most denied keys of the period come first. Each row then adds up all of a key's
+denials in one policy, and LIMIT also describes the first of them.
+
+A second table, printed to standard error, shows the rule behind each of the first rows: the source
 of the decision, the policy revision, and any edits made since.`,
 		SuggestFor: []string{"blocked", "denied"},
 		Example: `  rlstore denials --key user:42 --since 24h
   rlstore denials --tag acme
+  rlstore denials --by count --since 1h
   rlstore denials --policy login --since '2026-12-24 14:00' --until '2026-12-24 14:05'`,
 		Annotations: cli.NeedsRole(api.RoleRead, cli.RejectsEmpty),
 		Args:        cli.ArgsBetween(0, 0),
@@ -45,6 +50,11 @@ of the decision, the policy revision, and any edits made since.`,
 			if until != "" && q.Until.Before(q.Since) {
 				return cli.Usagef("--until %s is earlier than --since %s", until, since)
 			}
+			order, ok := human.Choice(by, "time", "count")
+			if !ok {
+				return cli.Usagef("invalid --by %q; use time or count", by)
+			}
+			q.ByCount = order == "count"
 			if q.Limit < 1 || q.Limit > api.MaxDenials {
 				return cli.Usagef("invalid --limit %d; use 1 to %d", q.Limit, api.MaxDenials)
 			}
@@ -59,6 +69,7 @@ of the decision, the policy revision, and any edits made since.`,
 	cmd.Flags().StringVar(&q.Policy, "policy", "", "only this `policy`")
 	cmd.Flags().StringVar(&since, "since", "24h", "earliest `time`, or an age such as 7d")
 	cmd.Flags().StringVar(&until, "until", "", "latest `time`, or an age such as 7d (default: now)")
+	cmd.Flags().StringVar(&by, "by", "time", "`order` of the rows: time or count")
 	cmd.Flags().IntVarP(&q.Limit, "limit", "n", 100, "`number` of rows")
 	return a.AcceptAddress(cmd)
 }
