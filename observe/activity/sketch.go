@@ -9,7 +9,7 @@ import (
 const (
 	// topKeys is how many keys a sketch keeps for each kind of count during an eviction.
 	topKeys = 1024
-	// sketchKeys is how many keys a sketch can hold. With short keys, they take about 500 kB.
+	// sketchKeys is how many keys a sketch can hold. With short keys, they take about 550 kB.
 	sketchKeys = (kinds + 1) * topKeys
 	// maxCount caps all counts. It is the largest integer that is exact in JSON.
 	maxCount = 1<<53 - 1
@@ -23,7 +23,10 @@ const (
 	kinds
 )
 
-type counts [kinds]uint64
+// shadowed counts the part of denied that was allowed anyway. It isn't one of the kinds, because nothing ranks by it.
+const shadowed = kinds
+
+type counts [kinds + 1]uint64
 
 // sketchKey is a bucket's key, or a caller's token and address.
 type sketchKey [2]string
@@ -58,7 +61,7 @@ func (s *sketch) add(key sketchKey, n counts) {
 		c = &counter{missed: s.floor}
 		s.counters[sketchKey{strings.Clone(key[0]), strings.Clone(key[1])}] = c
 	}
-	for kind := range kinds {
+	for kind := range n {
 		c.seen[kind] = min(c.seen[kind]+n[kind], maxCount)
 	}
 }

@@ -60,6 +60,7 @@ func addParts(by string, parts ...TopPart) TopPart {
 			}
 			k.Taken = min(before.Taken+k.Taken, maxCount)
 			k.Denied = min(before.Denied+k.Denied, maxCount)
+			k.Shadowed = min(before.Shadowed+k.Shadowed, maxCount)
 			k.ErrorBound += before.ErrorBound - p.Floor
 			keys[id] = k
 		}
