@@ -22,10 +22,10 @@ func TestShadowDenialsAreMarkedAndLeadToTheRealOnes(t *testing.T) {
 	for page, link := range map[string]string{
 		"/ui/": "/ui/denials?real=true", "/ui/policies/mixed": "/ui/denials?real=true&policy=mixed",
 	} {
-		testutil.Between(t, "the marks in "+page, strings.Count(f.page(page, link+`"`), "may be shadow"), 8, 20)
+		testutil.Between(t, "the marks in "+page, strings.Count(f.page(page, link+`"`), ">3 in shadow"), 8, 20)
 		wantWithout(t, f.page(link, ">stopped<"), ">served")
 	}
-	wantWithout(t, f.page("/ui/policies/shop/api", "user:42"), "may be shadow", "real denials")
+	wantWithout(t, f.page("/ui/policies/shop/api", "user:42"), "in shadow<", "real denials")
 }
 
 func TestAPolicysPageSaysWhatRealTakesDoOverTheLimit(t *testing.T) {
@@ -48,4 +48,19 @@ func TestAPolicysPageSaysWhatRealTakesDoOverTheLimit(t *testing.T) {
 	for _, page := range []string{"/ui/policies", "/ui/policies/p5"} {
 		wantInOrder(t, textOf(f.page(page)), "hard: 2 per day", "month: 2 per calendar month")
 	}
+}
+
+func TestEveryRankingMarksExactlyItsShadowDenials(t *testing.T) {
+	f := newFixture(t, 1, config.Config{})
+	const limits = "limits: [{rate: 1, per: 24h}]"
+	f.put("web", limits+"\nenforcement: shadow")
+	f.takeMany("web", "192.0.2.", 1, 41)
+	f.put("web", limits)
+	f.takeMany("web", "192.0.2.", 1, 2)
+	f.takeMany("web", "198.51.100.", 1, 8)
+	wantInOrder(t, textOf(f.page("/ui/policies/web")),
+		"Most denied keys", "192.0.2.0 web 1 42 40 in shadow 198.51.100.0 web 1 7 Takes",
+		"Heaviest keys", "192.0.2.0 web 1 42 40 in shadow", "Busiest networks", "192.0.0.0/16 web 1 42 40 in shadow")
+	wantInOrder(t, textOf(f.page("/ui/")),
+		"Most denied keys", "42 40 in shadow", "Busiest networks", "192.0.0.0/16 web 1 42 40 in shadow")
 }

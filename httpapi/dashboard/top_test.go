@@ -72,6 +72,9 @@ func TestTopKeysAgreeWithTheDenialRecordInEveryMode(t *testing.T) {
 			} else {
 				want.Denied++
 			}
+			if d.Shadowed {
+				want.Shadowed++
+			}
 			isFromMemory = isFromMemory || d.Source == api.SourceLease || d.Source == api.SourceSoft
 		}
 		for range 200 {
@@ -90,6 +93,7 @@ func TestTopKeysAgreeWithTheDenialRecordInEveryMode(t *testing.T) {
 		keys := f.awaitAgreement(name)
 		testutil.Between(t, name+": the banned key's denials", keys["banned"].Denied, 1, 40)
 		testutil.Equal(t, name+": the denials", keys["crawler"].Denied, want.Denied)
+		testutil.Equal(t, name+": the shadow denials", keys["crawler"].Shadowed, want.Shadowed)
 		testutil.Equal(t, name+": the tokens", keys["crawler"].Taken, want.Taken)
 
 		page := textOf(f.page("/ui/policies/" + name))
