@@ -40,7 +40,7 @@ func changeKey(req *pageRequest) (any, error) {
 	if err != nil {
 		return req.showAgain(err, keyPage)
 	}
-	query := url.Values{"key": {key}, "policy": {name}}
+	query := req.filledIn("key", "policy", "hashed")
 	if bill != nil {
 		text, _ := json.Marshal(bill)
 		query.Set("bill", string(text))

@@ -69,7 +69,7 @@ func checkSupportChangesAllKeysOfACustomer(t *testing.T, f *fixture) {
 	f.page("/ui/policies/saas", "{acme}*")
 
 	wantInOrder(t, f.follow(page, "action=ban&reason=fraud"),
-		"keys were banned in saas. Takes in other policies still pass.", "Lift ban", "Change the ban")
+		"keys were banned in saas.", "Lift ban", "Change the ban")
 	testutil.Equal(t, "a take during the ban", f.allows("saas", "{acme}k1"), false)
 	f.follow(page, formOf(f.page(page), "lift").Encode())
 	testutil.Equal(t, "a take after the ban", f.allows("saas", "{acme}k1"), true)

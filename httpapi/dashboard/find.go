@@ -11,7 +11,6 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy/overrides"
-	"github.com/rlstore/rlstore/internal/util/keyhash"
 )
 
 // keyFields has, for each page with a search form, the fields into which a visitor may paste a secret.
@@ -21,8 +20,8 @@ var keyFields = map[string][]string{
 
 // unmatched is a text that may be a secret, because the cluster has no record of it.
 type unmatched struct {
-	Hash, BearerHash string
-	IsUnsure         bool // some lookups have failed
+	Hashes   []secretHash
+	IsUnsure bool // some lookups have failed
 }
 
 // findPage handles all forms that search for a key. They POST, and their text enters a URL only if it is an address or
@@ -42,17 +41,25 @@ func findPage(req *pageRequest) (any, error) {
 		return results, nil
 	}
 	for _, field := range keyFields[page] {
-		if text := req.pasted(field); bareName(text) != "" {
-			if other, err := screen(req, text); other != nil || err != nil {
-				return other, err
-			}
+		text := req.pasted(field)
+		if bareName(text) == "" {
+			continue
+		}
+		other, err := screen(req, page, text)
+		if _, isUnmatched := other.(unmatched); isUnmatched && page == "usage" {
+			req.Page = page
+			return usagePage(req)
+		}
+		if other != nil || err != nil {
+			return other, err
 		}
 	}
 	return results, nil
 }
 
-// screen returns the page of a text's hash, or an [unmatched]. It returns nil if the text may enter a URL.
-func screen(req *pageRequest, text string) (any, error) {
+// screen returns the page of a text's hash or of its customer, or an [unmatched]. It returns nil if the text may enter
+// the URL of page.
+func screen(req *pageRequest, page, text string) (any, error) {
 	if overrides.NamesAddresses(&api.Override{Key: text}) {
 		return nil, nil
 	}
@@ -65,30 +72,37 @@ func screen(req *pageRequest, text string) (any, error) {
 	if to := pageOfHash(req, text, list); to != "" {
 		return to, nil
 	}
-	if isKnown(req, text, list) {
+	if isKnown(req, text, "", list) {
 		return nil, nil
 	}
 	s, err := findKeys(req, bareName(text), "", list)
 	if len(s.Matches) > 0 {
 		return nil, nil
 	}
-	return unmatched{keyhash.Of(text), keyhash.OfBearer(text), err != nil || len(s.Unfinished)+s.Unchecked > 0}, nil
-}
-
-// pageOfHash returns the page of a secret's hash, if the cluster has a record of that hash, and otherwise "". It
-// ignores errors, because the page that the visitor gets instead shows them.
-func pageOfHash(req *pageRequest, secret string, list api.PolicyList) redirect {
-	secret = trimPasted(secret)
-	for _, hash := range []string{keyhash.Of(secret), keyhash.OfBearer(secret)} {
-		if secret != "" && hash != "" && isKnown(req, hash, list) {
-			return redirect("/ui/key?hashed=true&key=" + hash)
+	if page != "usage" {
+		if to := pageOfLeadingTag(req, text, list); to != "" {
+			return to, nil
 		}
 	}
-	return ""
+	return unmatched{hashesOf(text, list), err != nil || len(s.Unfinished)+s.Unchecked > 0}, nil
+}
+
+// pageOfLeadingTag returns the page of a key's customer, if that is known, and otherwise "". A key leaves no record
+// while its customer's limit denies its takes. Only the tag enters the URL, because the rest may be a secret.
+func pageOfLeadingTag(req *pageRequest, key string, list api.PolicyList) redirect {
+	tag := leadingTag(key)
+	if tag != "" && !isKnown(req, "{"+tag+"}", "", list) {
+		tag = findTag(req, tag, list)
+	}
+	if tag == "" {
+		return ""
+	}
+	return redirect("/ui/customer?from=key&tag=" + url.QueryEscape(tag))
 }
 
 // isKnown reports whether the cluster has a record of a key in some policies. It keeps the key out of the shards' logs.
-func isKnown(req *pageRequest, key string, list api.PolicyList) bool {
+// For hashKind, see [bucket.expectsOtherHash].
+func isKnown(req *pageRequest, key, hashKind string, list api.PolicyList) bool {
 	var known atomic.Bool
 	var calls errgroup.Group
 	calls.SetLimit(16)
@@ -101,7 +115,7 @@ func isKnown(req *pageRequest, key string, list api.PolicyList) bool {
 	})
 	for _, b := range bucketsIn(list) {
 		calls.Go(func() error {
-			if !known.Load() && b.hasRecord(req, key) {
+			if !known.Load() && b.hasRecord(req, key, hashKind) {
 				known.Store(true)
 			}
 			return nil
@@ -112,19 +126,20 @@ func isKnown(req *pageRequest, key string, list api.PolicyList) bool {
 }
 
 // hasRecord reports whether a key has usage, credits, a block or an override. It reads a replica.
-func (b *bucket) hasRecord(req *pageRequest, key string) bool {
+func (b *bucket) hasRecord(req *pageRequest, key, hashKind string) bool {
 	target := api.KeyRequest{Policy: b.Name, Key: key, Anonymous: b.Anonymous}
 	peek := api.PeekRequest{KeyRequest: target, Priority: true} // otherwise, headroom would look spent
 	if req.sendJSON(http.MethodPost, "/v1/peek?consistency=stale", peek, &b.State) != nil {
 		return false
 	}
 	isHeldBack := func(l api.LimitState) bool { return l.Name == api.BlockLimit || l.Name == api.PauseLimit }
-	if slices.ContainsFunc(b.Limits, isHeldBack) {
-		return true
-	}
+	hasWait := slices.ContainsFunc(b.Limits, isHeldBack)
 	b.Limits = slices.DeleteFunc(b.Limits, func(l api.LimitState) bool { return api.IsStandIn(l.Name) })
+	if b.expectsOtherHash(hashKind) {
+		return b.hasUsage()
+	}
 	b.loadCredits(req, key)
-	if b.hasTraces() {
+	if hasWait || b.hasTraces() {
 		return true
 	}
 	s := &search{Text: key, limit: 1, found: map[[2]string][]string{}}

@@ -3,8 +3,12 @@ package dashboard_test
 import (
 	"bytes"
 	"html"
+	"io"
 	"io/fs"
 	"net/http"
+	"net/http/cookiejar"
+	"net/http/httptest"
+	"net/http/httputil"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -52,7 +56,7 @@ func filesContain(t *testing.T, dir, text string) (found bool) {
 func TestAPastedSecretReachesNoURLAndNoFile(t *testing.T) {
 	f := newFixture(t, 1, config.Config{})
 	dir := filepath.Dir(t.TempDir()) // it has all of this test's directories, including the node's
-	f.put("plain", "{limits: [{rate: 9, per: 24h, headroom: 50%}]}")
+	f.put("plain", "{limits: [{name: day, rate: 9, per: 24h, headroom: 50%}, {name: month, rate: 90, per: month, keep: 1}]}")
 	f.put("saas", saas)
 	bearer, hash := keyhash.Of("Bearer sk_token"), keyhash.Of("sk_named")
 	f.take("plain", bearer, 1)
@@ -61,14 +65,20 @@ func TestAPastedSecretReachesNoURLAndNoFile(t *testing.T) {
 		{"/ui/", "key"}, {"/ui/search", "contains"}, {"/ui/denials", "key"}, {"/ui/denials", "tag"},
 		{"/ui/usage?policy=plain", "search"}, {"/ui/usage?policy=plain&prefix=a", "prefix"},
 	} {
-		for text, want := range map[string]string{"sk_token": bearer, "bearer sk_token ": bearer, "sk_named": hash} {
+		for text, want := range map[string]string{
+			"sk_token": "bearer&key=" + bearer, "bearer sk_token ": "true&key=" + bearer, "sk_named": "key&key=" + hash,
+		} {
 			location, _ := f.search(form.path, form.field, text, "")
-			testutil.Equal(t, "the page for "+text, location, "/ui/key?hashed=true&key="+want)
+			testutil.Equal(t, "the page for "+text, location, "/ui/key?hashed="+want)
 		}
 		location, page := f.search(form.path, form.field, "sk_idle", "")
 		testutil.Equal(t, "the redirect for an idle key", location, "")
-		testutil.Contains(t, "the choice", page, keyhash.Of("sk_idle"), keyhash.OfBearer("sk_idle"), "the text itself")
-		wantWithout(t, page, "=sk_idle", "Incomplete")
+		if strings.HasPrefix(form.path, "/ui/usage") {
+			testutil.Contains(t, "the empty table", page, `value="sk_idle"`, "No usage matches")
+		} else {
+			wantInOrder(t, page, keyhash.Of("sk_idle"), keyhash.OfBearer("sk_idle"), "the text itself")
+		}
+		wantWithout(t, page, "=sk_idle", "Incomplete", "never used")
 
 		for text, button := range map[string]string{"ser:4": "", "sk_chosen": confirmed} {
 			location, _ = f.search(form.path, form.field, text, button)
@@ -101,4 +111,81 @@ func TestAProxyThatReplacesTheHostGetsAdvice(t *testing.T) {
 	testutil.Equal(t, "the status with that header", resp.StatusCode, http.StatusSeeOther)
 	resp, _ = f.send("POST /ui/find?in=usage", "policy=api", "Origin", origin)
 	testutil.Equal(t, "the status of a filter, which only reads", resp.StatusCode, http.StatusSeeOther)
+}
+
+// linkTo returns the target of the first link whose text matches a pattern.
+func linkTo(t *testing.T, page, text string) string {
+	t.Helper()
+	link := regexp.MustCompile(`href="(/ui/key[^"]*)">` + text).FindStringSubmatch(page)
+	if link == nil {
+		t.Fatalf("there is no link with %q in:\n%s", text, page)
+	}
+	return html.UnescapeString(link[1])
+}
+
+// newHashingFixture has a policy for each way to hash a key.
+func newHashingFixture(t *testing.T) *fixture {
+	f := newFixture(t, 1, config.Config{})
+	const limits = "limits: [{rate: 9, per: 24h}]"
+	f.put("auth", limits+"\ncheck: {key: ['secret:Authorization']}")
+	f.put("header", limits+"\ncheck: {key: ['secret:X-Api-Key']}")
+	f.put("middleware", limits)
+	return f
+}
+
+func TestTheFirstHashOfAnIdleKeyReachesItsHolder(t *testing.T) {
+	f := newHashingFixture(t)
+	_, choice := f.search("/ui/", "key", "sk_idle", "")
+	page := f.page(linkTo(t, choice, "Look up its hash"))
+	wantWithout(t, page, "policy=header", "count here")
+	f.follow(linkTo(t, page, "auth<"), "action=ban")
+	resp, _ := f.send("GET /v1/check/auth", "", "Authorization", "Bearer sk_idle", api.HeaderToken, rootToken,
+		"X-Forwarded-For", "192.0.2.1")
+	testutil.Equal(t, "the holder's status", resp.StatusCode, http.StatusTooManyRequests)
+}
+
+func TestAHashLeadsOnlyToThePoliciesThatCanCountUnderIt(t *testing.T) {
+	f := newHashingFixture(t)
+	_, choice := f.search("/ui/", "key", "sk_idle", "")
+	page := f.page(linkTo(t, choice, "Look up its hash<"), "policy=header", "leaves out auth")
+	wantWithout(t, page, "policy=auth")
+	page = f.page(linkTo(t, page, "middleware<"))
+	wantWithout(t, page, "policy=auth")
+	action := regexp.MustCompile(`action="(/ui/key[^"]*)"`).FindStringSubmatch(page)[1]
+	wantInOrder(t, f.follow(html.UnescapeString(action), "action=ban"), "banned in middleware", "leaves out auth")
+
+	f.override("auth", api.Override{Key: keyhash.Of("sk_mistaken"), Action: api.ActionBan})
+	location, _ := f.search("/ui/", "key", "sk_mistaken", "")
+	testutil.Equal(t, "the page after a ban of the wrong hash", location, "")
+
+	f.take("auth", keyhash.Of("sk_bare"), 1) // its holder sends Authorization without a scheme
+	_, text := f.find("sk_bare")
+	wantInOrder(t, text, keyhash.Of("sk_bare"), "auth allowed", "Ban this key")
+}
+
+func TestALoginThroughAPlainProxyToATLSNodeSaysToUseHTTPS(t *testing.T) {
+	t.Parallel()
+	node := httptest.NewTLSServer(dashboardOver(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		io.WriteString(w, "{}")
+	})))
+	defer node.Close()
+	target, _ := url.Parse(node.URL)
+	forward := httputil.NewSingleHostReverseProxy(target)
+	forward.Transport = node.Client().Transport
+	proxy := httptest.NewServer(forward)
+	defer proxy.Close()
+	logIn := func(jar http.CookieJar) (path, page string) {
+		req, _ := http.NewRequest(http.MethodPost, proxy.URL+"/ui/login?next=/ui/denials", nil)
+		req.Header.Set("Origin", proxy.URL)
+		resp, err := (&http.Client{Jar: jar}).Do(req)
+		testutil.Must(t, err)
+		defer resp.Body.Close()
+		body, _ := io.ReadAll(resp.Body)
+		return resp.Request.URL.Path, string(body)
+	}
+	_, page := logIn(nil)
+	testutil.Contains(t, "the page without the cookie", page, "with HTTPS", `name="next" value="/ui/denials"`)
+	jar, _ := cookiejar.New(nil) // like browsers, it keeps a Secure cookie from localhost
+	path, _ := logIn(jar)
+	testutil.Equal(t, "the page with the cookie", path, "/ui/denials")
 }

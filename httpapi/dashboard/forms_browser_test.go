@@ -3,13 +3,20 @@
 package dashboard_test
 
 import (
+	"encoding/json"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/server/config"
+	"github.com/rlstore/rlstore/server/servertest"
 )
 
 // wantFit checks that the page fits a phone, and saves its picture at two widths.
@@ -98,4 +105,45 @@ func TestSupportSearchesSuspendsAndCancelsInABrowser(t *testing.T) {
 	b.wantFit("remove-plan")
 	b.click("[name=force]", 1)
 	b.awaitText("The plan was removed")
+}
+
+func TestARefundWhoseReplyIsLostAppliesOnce(t *testing.T) {
+	t.Parallel()
+	b := newBrowser(t)
+	node := servertest.Start(t, 1, config.Config{})[0]
+	f := &fixture{t: t, Client: servertest.Client(t, node)}
+	f.put("saas", "limits: [{rate: 100, per: 8760h}]")
+	f.take("saas", "ann", 50)
+
+	target, _ := url.Parse(node.HTTPURL())
+	link := httputil.NewSingleHostReverseProxy(target)
+	var refunds atomic.Int32
+	link.ModifyResponse = func(r *http.Response) error {
+		if r.Request.URL.Path == "/v1/refund" && refunds.Add(1) == 1 {
+			return api.NewProblem(api.OutcomeUnknown, "the leader's reply was lost")
+		}
+		return nil
+	}
+	link.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, err error) {
+		w.WriteHeader(api.AsProblem(err).Status)
+		json.NewEncoder(w).Encode(api.AsProblem(err))
+	}
+	pages := httptest.NewServer(dashboardOver(link))
+	t.Cleanup(pages.Close)
+	wantLeft := func(when string) {
+		state, err := f.Peek(t.Context(), "saas", "ann")
+		testutil.Must(t, err)
+		testutil.Equal(t, "the tokens "+when, state.Remaining, 70)
+	}
+
+	b.open(pages.URL + "/ui/key?key=ann&policy=saas")
+	b.paste("[name=cost]", "20")
+	b.press(enter)
+	b.awaitText("may or may not have been saved")
+	b.wantFit("unknown-outcome")
+	wantLeft("after the lost reply")
+	b.click("main button", 1)
+	b.awaitText("The refund was applied once")
+	testutil.Equal(t, "the refunds that reached the node", refunds.Load(), 2)
+	wantLeft("after the form was sent again")
 }

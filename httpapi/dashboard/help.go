@@ -17,6 +17,9 @@ func resetKey(req *pageRequest, target api.KeyRequest, action string) (done stri
 	if x != nil && !describe.MayBeHeldBack(x) && !slices.ContainsFunc(x.Limits, lacksTokens) {
 		done = "full"
 	}
+	if x != nil && x.PausedForMS > 0 {
+		done = "reset-resume"
+	}
 	keepsBlock := action != "refill"
 	_, err = req.send(http.MethodPost, "/v1/reset", api.ResetRequest{KeyRequest: target, KeepUsage: keepsBlock})
 	return done, err

@@ -4,7 +4,9 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/server/config"
 )
@@ -27,7 +29,7 @@ func TestSupportFindsWhyACustomerWasDenied(t *testing.T) {
 	for range 5 {
 		f.take("shop/api", network, 1)
 	}
-	f.leadsTo("GET /ui/key?key="+address, "", "so this page is about that", "2 denied")
+	f.leadsTo("GET /ui/key?key="+address, "", `so this page is about <bdi class="key">`+network, "2 denied")
 	f.leadsTo("GET /ui/denials?key="+address, "", "<b>daily</b> had")
 	f.leadsTo("GET /ui/search?contains="+address, "", "shop/api")
 	f.leadsTo("GET /ui/usage?policy=a-year&search="+address, "", "1,200")
@@ -48,4 +50,40 @@ func TestSupportFindsWhyACustomerWasDenied(t *testing.T) {
 	if strings.Index(page, "<b>daily</b> had") > strings.Index(page, `tag good">allowed`) {
 		t.Error("the denials come after a policy that has allowed the key")
 	}
+}
+
+func TestAKeysPageSaysWhenATakeCanSucceed(t *testing.T) {
+	const limits = "limits: [{name: hour, rate: 1, per: 1h}, {name: shift, rate: 1, per: 8h}]"
+	store := rltest.New(t, "name: api\nblock_for: 1m\n"+limits)
+	s := &billingSite{&fixture{t: t, Client: store.Client()}, store, dashboardOfStore(store)}
+	for _, key := range []string{"spent", "blocked", "blocked", "paused", "long"} {
+		s.take("api", key, 1)
+	}
+	for key, pause := range map[string]time.Duration{"paused": time.Minute, "idle": time.Minute, "long": 20 * time.Hour} {
+		testutil.Must(t, s.Pause(t.Context(), "api", key, pause))
+	}
+	text := func(key string) string { return textOf(s.visit("/ui/key?key="+key, "")) }
+	wantInOrder(t, text("spent"), "limit shift is used up. It would succeed in 8h")
+	wantInOrder(t, text("blocked"), "blocked for another 1m", "limit shift is used up. A take would succeed in 8h")
+	wantInOrder(t, text("paused"), "paused for another 1m", "limit shift is used up. A take would succeed in 8h")
+	wantInOrder(t, text("long"), "A take would succeed in 20h")
+	wantWithout(t, text("idle"), "used up")
+}
+
+func TestAResetSaysThatItEndsAPause(t *testing.T) {
+	s := newBillingSite(t, billedMonth)
+	testutil.Must(t, s.Pause(t.Context(), "bill", "acme", time.Hour))
+	wantInOrder(t, textOf(s.visit(acmePage, "action=reset")), "Its pause ends.")
+	wantInOrder(t, textOf(s.visit(acmePage, "action=reset&confirmed=true")), "the pause was lifted", "would be allowed")
+	wantWithout(t, s.visit(acmePage, "action=reset"), "pause")
+}
+
+func TestTheIDOfAVoidedGrantAddsNoCredits(t *testing.T) {
+	s := newBillingSite(t, billedMonth)
+	const grant = "action=credit&id=a&amount=5"
+	s.visit(acmePage, grant)
+	s.visit(acmePage, "action=void&id=a")
+	text := textOf(s.visit(acmePage, grant))
+	wantInOrder(t, text, "nothing more was added", "Voided Left a never 5 0 0 5 0")
+	wantWithout(t, text, "credits were added")
 }

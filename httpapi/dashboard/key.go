@@ -21,14 +21,18 @@ const maxPolicies = 200
 // maxIdlePolicies limits how many policies get forms on a page only because they have plans.
 const maxIdlePolicies = 5
 
-// hasTraces reports whether the cluster shows that the key was used. A pool or an overflow bucket only shows that some
-// key was.
-func (b *bucket) hasTraces() bool {
+// hasUsage reports whether the key has spent tokens. A pool or an overflow bucket only shows that some key has.
+func (b *bucket) hasUsage() bool {
 	spent := b.Source != api.SourceOverflow && slices.ContainsFunc(b.Levels(), func(l level) bool {
 		return l.Own != nil && (l.Used > 0 || l.Remaining+l.Headroom < l.Limit)
 	})
+	return spent || b.Histories != nil
+}
+
+// hasTraces reports whether the cluster shows that the key was used.
+func (b *bucket) hasTraces() bool {
 	isHeldBack := b.BlockedForMS > 0 || b.PausedForMS > 0
-	return spent || isHeldBack || b.Histories != nil || len(b.Wallet.Grants) > 0
+	return b.hasUsage() || isHeldBack || len(b.Wallet.Grants) > 0
 }
 
 // isNamed reports whether an override, a ban or a recent change is for exactly this key.
@@ -58,6 +62,7 @@ type keyData struct {
 	Buckets   []*bucket // those that need a card, and the one the visitor asked for
 	Idle      []string  // the policies that share a plan with those, beyond maxIdlePolicies
 	Unseen    []string  // the other policies
+	OtherHash []string  // the policies that are left out; see [bucket.expectsOtherHash]
 	Unchecked int       // how many policies were not searched; see maxPolicies
 	Denials   denialTable
 	Timeline  []entry
@@ -157,7 +162,7 @@ func keyPage(req *pageRequest) (any, error) {
 
 	data.Denials.loadPolicies(req)
 	active := activePolicies(data.Key, top, data.Denials.DenialList)
-	refills := []string{"reset", "unblock", "refill", "resume"}
+	refills := []string{"reset", "reset-resume", "unblock", "refill", "resume"}
 	if done := req.FormValue("done"); slices.Contains(refills, done) || strings.HasPrefix(done, "refund") {
 		active[chosen] = true // that may have removed the last trace
 	}
@@ -173,6 +178,8 @@ func keyPage(req *pageRequest) (any, error) {
 	for _, b := range buckets {
 		sharesPlan := slices.ContainsFunc(b.Plans(), func(plan string) bool { return plans[plan] })
 		switch {
+		case b.expectsOtherHash(req.FormValue("hashed")) && !b.hasUsage() && !active[b.part.Name]:
+			data.OtherHash = append(data.OtherHash, b.Name)
 		case b.needsCard(), b.Name == chosen && (!b.Anonymous || b.mayBeAnonymous()):
 			data.Buckets = append(data.Buckets, b)
 		case sharesPlan && idle < maxIdlePolicies:
@@ -184,11 +191,12 @@ func keyPage(req *pageRequest) (any, error) {
 			data.Unseen = append(data.Unseen, b.Name)
 		}
 	}
+	data.OtherHash = slices.Compact(data.OtherHash) // a policy's anonymous part follows it
 	sortCards(data.Buckets, chosen)
 	if mayMeanTrimmed && !known {
 		return req.pageOfMeant("key", trimmed), nil
 	}
-	if caller := req.CallerKey("key"); caller != "" && mayMeanOther && !known && isKnown(req, caller, list) {
+	if caller := req.CallerKey("key"); caller != "" && mayMeanOther && !known && isKnown(req, caller, "", list) {
 		return req.pageOfCaller("key"), nil
 	}
 	if !known && req.Method == http.MethodGet && chosen == "" {

@@ -21,21 +21,34 @@ func newCookie(r *http.Request, secret string) *http.Cookie {
 
 func (d *dashboard) login(w http.ResponseWriter, r *http.Request) {
 	req := &pageRequest{Request: r, Page: "login", api: d.api, secret: strings.TrimSpace(r.PostFormValue("token"))}
-	if r.Method != http.MethodPost {
-		d.render(w, req)
-		return
-	}
-	if err := d.authorize(req); err != nil {
-		req.Problem = api.AsProblem(err)
-		d.render(w, req)
-		return
-	}
 	next := url.URL{Path: "/ui/"} // built from parts, so that it can't lead to another site
 	if u, err := url.Parse(r.FormValue("next")); err == nil && strings.HasPrefix(path.Clean(u.Path), "/ui/") {
 		next.Path, next.RawQuery = path.Clean(u.Path), u.RawQuery
 	}
-	http.SetCookie(w, newCookie(r, req.secret))
-	seeOther(w, r, next.String())
+	switch {
+	case r.Method == http.MethodPost:
+		if err := d.authorize(req); err != nil {
+			req.Problem = api.AsProblem(err)
+			break
+		}
+		cookie := newCookie(r, req.secret)
+		http.SetCookie(w, cookie)
+		// Over plain HTTP, browsers drop a Secure cookie, but most make an exception for localhost.
+		if cookie.Secure && strings.HasPrefix(r.Header.Get("Origin"), "http://") {
+			seeOther(w, r, "/ui/login?check=cookie&next="+url.QueryEscape(next.String()))
+			return
+		}
+		seeOther(w, r, next.String())
+		return
+	case r.FormValue("check") != "cookie":
+	case len(r.CookiesNamed(cookieName)) > 0:
+		seeOther(w, r, next.String())
+		return
+	default:
+		req.Problem = api.NewProblem(api.Forbidden, "you are not logged in, because this node uses TLS and your browser "+
+			"doesn't keep its cookie over plain HTTP. Open the dashboard with HTTPS, also through a proxy")
+	}
+	d.render(w, req)
 }
 
 func logout(w http.ResponseWriter, r *http.Request) {

@@ -96,6 +96,14 @@ func (s clusterStatus) Enforces(p api.Policy) bool {
 	return s.setOf(p).Enforcement == wire.EnforceFully
 }
 
+// TagOf is like [clusterStatus.EnforcementOf], but returns "shadow" if all limits of p are in shadow mode.
+func (s clusterStatus) TagOf(p api.Policy) string {
+	if s.Enforces(p) || p.Anonymous != nil && s.Enforces(*policy.AnonymousPart(&p)) {
+		return api.EnforcementEnforce
+	}
+	return policy.MoreLenient(s.EnforcementOf(p), api.EnforcementShadow)
+}
+
 // isTimed reports whether on_unavailable_for ends the rule of p. It doesn't apply to soft buckets.
 func (s clusterStatus) isTimed(p api.Policy) bool {
 	set := s.setOf(p)

@@ -69,7 +69,7 @@ const acmePage = "/ui/key?policy=bill&key=acme"
 func TestAFormWithAnUnknownOutcomeAppliesOnce(t *testing.T) {
 	for _, tt := range []struct{ action, field, message, state string }{
 		{"refund", "cost", "applied once", "70 used"},
-		{"credit", "amount", "added once", "with 30 in credits"},
+		{"credit", "amount", "nothing more was added", "with 30 in credits"},
 	} {
 		s := newFlakySite(t)
 		form := formOf(s.visit(acmePage, ""), tt.action)

@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/server/config"
@@ -116,4 +118,28 @@ func TestConfirmingTheDashboardsQuestionDoesNotForceTheAPI(t *testing.T) {
 		}
 	}
 	testutil.Equal(t, "the status after both confirmations", submit(force).Code, http.StatusSeeOther)
+}
+
+func TestTheSearchLeadsFromAKeyWithoutARecordToItsDeniedCustomer(t *testing.T) {
+	f := newSeveralKeys(t)
+	f.take("per-customer", "{wayne}", 12)
+	d, err := f.Take(t.Context(), "per-key", "{wayne}sk_live", 1, client.Also("per-customer", "{wayne}"))
+	testutil.Must(t, err)
+	testutil.Equal(t, "the take is allowed", d.Allowed, false)
+	for _, text := range []string{"{wayne}sk_live", " {Wayne}sk_live "} {
+		path, page := f.find(text)
+		testutil.Equal(t, "the page", path, "/ui/customer?from=key&tag=wayne")
+		wantInOrder(t, page, "shows its customer", "denied in per-customer", "limit month is used up", "would succeed in")
+		wantWithout(t, page, "sk_live")
+	}
+	testutil.Equal(t, "the files have the key", filesContain(t, filepath.Dir(t.TempDir()), "{Wayne}sk"), false)
+
+	f.follow("/ui/key?policy=per-customer&key={prepaid}", "action=credit&id=a&amount=5")
+	for text, want := range map[string]string{
+		"{acme}k9": "/ui/customer?from=key&tag=acme", "{prepaid}k1": "/ui/customer?from=key&tag=prepaid",
+		"{acme}k2": "/ui/key?key=%7Bacme%7Dk2", "{unknown}k1": "", "sk{wayne}": "",
+	} {
+		path, _ := f.find(text)
+		testutil.Equal(t, "the page for "+text, path, want)
+	}
 }

@@ -64,3 +64,15 @@ func TestEveryRankingMarksExactlyItsShadowDenials(t *testing.T) {
 	wantInOrder(t, textOf(f.page("/ui/")),
 		"Most denied keys", "42 40 in shadow", "Busiest networks", "192.0.0.0/16 web 1 42 40 in shadow")
 }
+
+func TestAPolicyWithOnlyShadowLimitsIsTaggedAsNotEnforced(t *testing.T) {
+	const shadow, hard = "{name: next, rate: 2, per: 24h, enforcement: shadow}", "{name: hard, rate: 2, per: 24h}"
+	f := newFixture(t, 1, config.Config{})
+	f.put("mixed", "limits: ["+shadow+","+hard+"]")
+	f.put("visitors", "{limits: ["+shadow+"], anonymous: {limits: ["+hard+"]}}")
+	wantWithout(t, f.page("/ui/policies"), "not enforced")
+	f.put("trial", "limits: ["+shadow+"]")
+	for _, page := range []string{"/ui/", "/ui/policies", "/ui/policies/trial", "/ui/usage?policy=trial"} {
+		wantInOrder(t, textOf(f.page(page)), "trial shadow, not enforced")
+	}
+}

@@ -106,7 +106,7 @@ func checkASecretLeadsToItsHash(t *testing.T, f *fixture) {
 	f.put("hashed", yearly)
 	hash := keyhash.Of("sk_live_1")
 	f.take("hashed", hash, 7)
-	hashPage := "/ui/key?hashed=true&key=" + hash
+	hashPage := "/ui/key?hashed=key&key=" + hash
 	for _, tt := range []struct{ request, form, want string }{
 		{"POST /ui/find", "key=sk_live_1", hashPage},
 		{"POST /ui/find", "key=sk_live_2", ""},

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -27,7 +28,7 @@ type usageData struct {
 	Incomplete     []string // see [api.UsageList]
 	HasOverflow    bool
 	HasUnconfirmed bool
-	Download       string // a URL
+	Download       string // a URL, or ""
 
 	query url.Values // of Download
 }
@@ -155,7 +156,11 @@ func usagePage(req *pageRequest) (any, error) {
 		return data, nil
 	}
 	hasKey := slices.ContainsFunc(list.Usage, func(u api.Usage) bool { return !u.Overflow })
-	if !hasKey && req.CallerKey("search") != "" {
+	switch {
+	case hasKey:
+	case req.Method == http.MethodPost: // the filter may be a secret; see [findPage]
+		data.Download = ""
+	case req.CallerKey("search") != "":
 		return req.pageOfCaller("search"), nil
 	}
 	data.Rows, data.Total = newUsageRows(list.Usage, &data.Policy, data.Limits()), list.Total
