@@ -56,7 +56,8 @@ func filesContain(t *testing.T, dir, text string) (found bool) {
 func TestAPastedSecretReachesNoURLAndNoFile(t *testing.T) {
 	f := newFixture(t, 1, config.Config{})
 	dir := filepath.Dir(t.TempDir()) // it has all of this test's directories, including the node's
-	f.put("plain", "{limits: [{name: day, rate: 9, per: 24h, headroom: 50%}, {name: month, rate: 90, per: month, keep: 1}]}")
+	f.put("plain", `limits: [{name: day, rate: 9, per: 24h, headroom: 50%},
+  {name: month, rate: 90, per: month, keep: 1}]`)
 	f.put("saas", saas)
 	bearer, hash := keyhash.Of("Bearer sk_token"), keyhash.Of("sk_named")
 	f.take("plain", bearer, 1)

@@ -21,8 +21,8 @@ type secretHash struct{ Key, Kind string }
 // Page returns the URL of the hash's page.
 func (h secretHash) Page() string { return "/ui/key?hashed=" + h.Kind + "&key=" + h.Key }
 
-// hashesOf returns the hashes of a pasted secret, the likelier one first. It never returns none, because middleware also
-// hashes under policies without a check.
+// hashesOf returns the hashes of a pasted secret, the likelier one first. There is always one, because middleware
+// also hashes under policies without a check.
 func hashesOf(secret string, list api.PolicyList) []secretHash {
 	bearer := keyhash.OfBearer(secret)
 	if bearer == "" {

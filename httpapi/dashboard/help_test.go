@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/server/config"
@@ -59,7 +60,8 @@ func TestAKeysPageSaysWhenATakeCanSucceed(t *testing.T) {
 	for _, key := range []string{"spent", "blocked", "blocked", "paused", "long"} {
 		s.take("api", key, 1)
 	}
-	for key, pause := range map[string]time.Duration{"paused": time.Minute, "idle": time.Minute, "long": 20 * time.Hour} {
+	pauses := map[string]time.Duration{"paused": time.Minute, "idle": time.Minute, "long": 20 * time.Hour}
+	for key, pause := range pauses {
 		testutil.Must(t, s.Pause(t.Context(), "api", key, pause))
 	}
 	text := func(key string) string { return textOf(s.visit("/ui/key?key="+key, "")) }
@@ -86,4 +88,15 @@ func TestTheIDOfAVoidedGrantAddsNoCredits(t *testing.T) {
 	text := textOf(s.visit(acmePage, grant))
 	wantInOrder(t, text, "nothing more was added", "Voided Left a never 5 0 0 5 0")
 	wantWithout(t, text, "credits were added")
+}
+
+func TestABanSaysNothingAboutOtherPolicies(t *testing.T) {
+	text := textOf(newBillingSite(t, billedMonth).visit("/ui/customer?tag=acme&policy=bill", "action=ban"))
+	wantInOrder(t, text, "banned in bill. Customer acme")
+}
+
+func TestTheEmptyOverviewNamesAWholeCommand(t *testing.T) {
+	f := newFixture(t, 1, config.Config{})
+	_, page := f.send("GET /ui/", "", "Cookie", f.login(f.token(api.RoleRead, "empty")))
+	testutil.Contains(t, "the page", page, "rlstore policy apply -f FILE")
 }

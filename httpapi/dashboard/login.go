@@ -45,8 +45,8 @@ func (d *dashboard) login(w http.ResponseWriter, r *http.Request) {
 		seeOther(w, r, next.String())
 		return
 	default:
-		req.Problem = api.NewProblem(api.Forbidden, "you are not logged in, because this node uses TLS and your browser "+
-			"doesn't keep its cookie over plain HTTP. Open the dashboard with HTTPS, also through a proxy")
+		req.Problem = api.NewProblem(api.Forbidden, "you are not logged in, because this node uses TLS and "+
+			"your browser drops its cookie over plain HTTP. Open the dashboard with HTTPS, even through a proxy")
 	}
 	d.render(w, req)
 }

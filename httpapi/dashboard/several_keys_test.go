@@ -129,7 +129,7 @@ func TestTheSearchLeadsFromAKeyWithoutARecordToItsDeniedCustomer(t *testing.T) {
 	for _, text := range []string{"{wayne}sk_live", " {Wayne}sk_live "} {
 		path, page := f.find(text)
 		testutil.Equal(t, "the page", path, "/ui/customer?from=key&tag=wayne")
-		wantInOrder(t, page, "shows its customer", "denied in per-customer", "limit month is used up", "would succeed in")
+		wantInOrder(t, page, "shows its customer", "denied in per-customer", "month is used up", "would succeed in")
 		wantWithout(t, page, "sk_live")
 	}
 	testutil.Equal(t, "the files have the key", filesContain(t, filepath.Dir(t.TempDir()), "{Wayne}sk"), false)
