@@ -71,8 +71,8 @@ func (l *Log) Search(
 			break
 		}
 		if q.ByCount && len(out.Denials) >= maxRanked {
-			out.Incomplete = []string{fmt.Sprintf("There are too many denials to add up, so some before %s UTC are left "+
-				"out; search a shorter period.", oldest.UTC().Format(time.DateTime))}
+			out.Incomplete = []string{fmt.Sprintf("There are too many denials to add up, so some before %s UTC "+
+				"are left out; search a shorter period.", oldest.UTC().Format(time.DateTime))}
 			break
 		}
 		var isFull, isWithinRun bool
