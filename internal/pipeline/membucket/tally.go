@@ -18,8 +18,8 @@ type tally struct {
 	isListed        atomic.Bool   // in tallyList.entries
 
 	// These describe one of the denied takes. tallyList.mu guards them.
-	limitName string
-	cost      int64
+	limitName       string
+	cost, remaining int64
 }
 
 // tallyList has the entries whose tallies may not be zero.
@@ -55,6 +55,7 @@ func (e *entry) describeDenial(d *Decision, cost int64) {
 	defer e.table.tallied.mu.Unlock()
 	e.tally.limitName = d.LastState.Set.Limits[d.Binding].Name
 	e.tally.cost = cost
+	e.tally.remaining = max(0, d.Remaining)
 }
 
 func (t *Table) list(e *entry) {
@@ -98,6 +99,7 @@ func (e *entry) collectTally() api.Tally {
 		defer e.table.tallied.mu.Unlock()
 		row.LimitName = t.limitName
 		row.Cost = t.cost
+		row.Remaining = t.remaining
 	}
 	return row
 }

@@ -139,7 +139,11 @@ func runDenials(ctx context.Context, a *cli.App, c *client.Client, q api.DenialQ
 			case api.DenyLimit:
 				limit, left = "(denied by override)", "-"
 			}
-			cli.WriteRow(w, first, last, d.Count, d.Policy, d.Key, limit, left, d.Cost, d.Commit.Shard, d.Commit.Index)
+			var shard, entry any = d.Commit.Shard, d.Commit.Index
+			if d.Commit.Index == 0 { // it was decided from memory
+				shard, entry = "-", "-"
+			}
+			cli.WriteRow(w, first, last, d.Count, d.Policy, d.Key, limit, left, d.Cost, shard, entry)
 		}
 		if slices.ContainsFunc(list.Denials, func(d api.Denial) bool { return d.Overflow }) {
 			fmt.Fprintln(w, "\n(overflow): the policy had no room for this key, so it shared a bucket with others. "+
