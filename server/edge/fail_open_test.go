@@ -87,7 +87,8 @@ func TestTheProxyForwardsWithoutAPermitInAnOutage(t *testing.T) {
 			FailOpen: []string{"web", "conn", "mixed", "late"}, Logger: slog.New(slog.NewTextHandler(log, nil)),
 			Proxy: proxy.Config{
 				Addr: process.FreeAddr(), To: app.URL, Trust: []string{"127.0.0.1"}, Policies: []string{"conn"},
-				Routes: []string{"/web=web /unlisted=unlisted /mixed=mixed /late=late"}, CORSOrigin: "https://app.example",
+				Routes: []string{"/web=web /only-web=web /unlisted=unlisted /mixed=mixed /late=late"},
+				Exempt: []string{"/only-web"}, CORSOrigin: "https://app.example",
 			},
 		}
 		e := startEdge(t, h.url, cfg, l.connectTo(strings.TrimPrefix(h.url, "http://")), client.WithTimeout(time.Second))
@@ -118,7 +119,7 @@ func TestTheProxyForwardsWithoutAPermitInAnOutage(t *testing.T) {
 	testutil.Equal(t, "RateLimit", get("/", "192.0.2.2").header.Get("RateLimit"), "")
 	testutil.Equal(t, "a cached ban", get("/", "192.0.2.66").status, 429)
 	for address, want := range map[string]int{"192.0.2.1": 200, "192.0.2.67": 429} {
-		res := p.send(t, "OPTIONS /web", "Access-Control-Request-Method: PUT", "X-Forwarded-For: "+address)
+		res := p.send(t, "OPTIONS /only-web", "Access-Control-Request-Method: PUT", "X-Forwarded-For: "+address)
 		testutil.Equal(t, "a preflight from "+address, res.status, want)
 	}
 	res := p.send(t, "OPTIONS /unlisted", "Access-Control-Request-Method: PUT", "Origin: https://app.example",

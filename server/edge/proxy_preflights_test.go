@@ -27,9 +27,7 @@ func (p proxied) preflights(t *testing.T, address string, n int) string {
 }
 
 func testPreflightsObeyABilledPolicyForFree(t *testing.T, h home) {
-	h.mustPut(t, "counts", "limits: [{rate: 3, per: 8760h}]")
-	h.mustPut(t, "watches", "{limits: [{rate: 3, per: 8760h}], enforcement: shadow}")
-	h.mustPut(t, "queues", "limits: [{algorithm: concurrency, max: 9}]")
+	h.mustPut(t, "also-billed", "limits: ["+quota+"]")
 	const (
 		rateAndQuota = "limits: [" + twice + ", " + quota + "]"
 		window       = "{name: window, algorithm: fixed_window, rate: 2, per: month}"
@@ -48,9 +46,7 @@ func testPreflightsObeyABilledPolicyForFree(t *testing.T, h home) {
 		"anonymous":   {"", "limits: [" + quota + "], anonymous: {limits: [" + window + "]}", byItself},
 		"both-billed": {"", rateAndQuota + ", anonymous: {limits: [" + window + ", " + quota + "]}", byItself},
 		"only-quota":  {"", "limits: [" + quota + "]", "[200 200 200 200]"},
-		"counted":     {"counts,", rateAndQuota, "[200 200 200 429]"},
-		"in-shadow":   {"watches,", rateAndQuota, byItself},
-		"only-queued": {"queues,", rateAndQuota, byItself},
+		"two-billed":  {"also-billed,", rateAndQuota, byItself},
 	} {
 		t.Run(name, func(t *testing.T) {
 			name = "preflight-" + name
@@ -76,15 +72,47 @@ func testPreflightsObeyABilledPolicyForFree(t *testing.T, h home) {
 	}
 }
 
-func testADenyOfAllUnlistedKeysStopsOnlyBannedPreflights(t *testing.T, h home) {
-	h.mustPut(t, "members", "limits: ["+quota+"]")
-	for _, o := range []api.Override{{Key: "*", Action: api.ActionDeny}, {Network: "192.0.2.2", Action: api.ActionBan}} {
-		_, err := h.admin.PutOverride(t.Context(), "members", o, client.Force())
+func testAnUnbilledPolicyDecidesPreflightsAlone(t *testing.T, h home) {
+	const unlimited = "[200 200 200 200]"
+	h.mustPut(t, "counts", "limits: [{rate: 3, per: 8760h}]")
+	h.mustPut(t, "counts-last", "limits: [{rate: 3, per: 8760h}]")
+	h.mustPut(t, "exempts", "limits: [{rate: 3, per: 8760h}]")
+	h.mustPut(t, "watches", "{limits: [{rate: 3, per: 8760h}], enforcement: shadow}")
+	h.mustPut(t, "queues", "limits: [{algorithm: concurrency, max: 9}]")
+	h.mustPut(t, "tiered", "{limits: ["+twice+", "+quota+"], check: {key: [secret:X-Api-Key, address]}}")
+	for name, o := range map[string]api.Override{
+		"exempts": {Network: "192.0.2.0/24", Action: api.ActionAllow},
+		"tiered":  {Network: "198.51.100.0/24", Action: api.ActionDeny},
+	} {
+		_, err := h.admin.PutOverride(t.Context(), name, o)
 		testutil.Must(t, err)
 	}
-	p := startProxied(t, h.url, proxy.Config{Policies: []string{"members"}, Trust: []string{"127.0.0.1"}}, showRequest)
-	testutil.Equal(t, "from a customer's browser", p.preflights(t, "192.0.2.1", 1), "[200]")
-	testutil.Equal(t, "from a banned address", p.preflights(t, "192.0.2.2", 1), "[429]")
+	for route, want := range map[string]string{
+		"counts,tiered": "[200 200 200 429]", "tiered,counts-last": "[200 200 200 429]",
+		"exempts,tiered": unlimited, "watches,tiered": unlimited, "queues,tiered": unlimited,
+	} {
+		p := startProxied(t, h.url, proxy.Config{Policies: []string{route}, Trust: []string{"127.0.0.1"}}, showRequest)
+		testutil.Equal(t, route, p.preflights(t, "192.0.2.1", 4), want)
+		testutil.Equal(t, route+" from a denied network", p.preflights(t, "198.51.100.1", 1), "[200]")
+		testutil.Equal(t, "its request without a key", p.send(t, "GET /", "X-Forwarded-For: 198.51.100.1").status, 429)
+	}
+	testutil.Equal(t, "the bill", h.bill(t, "tiered"), 0)
+}
+
+func testPreflightsSkipAPolicyThatDeniesAllUnlistedKeys(t *testing.T, h home) {
+	for name, c := range map[string]struct {
+		deny api.Override
+		want string
+	}{
+		"members":   {api.Override{Key: "*", Action: api.ActionDeny}, "[200]"},
+		"no-clouds": {api.Override{Network: "192.0.2.0/24", Action: api.ActionDeny}, "[429]"},
+	} {
+		h.mustPut(t, name, "limits: ["+quota+"]")
+		_, err := h.admin.PutOverride(t.Context(), name, c.deny, client.Force())
+		testutil.Must(t, err)
+		p := startProxied(t, h.url, proxy.Config{Policies: []string{name}, Trust: []string{"127.0.0.1"}}, showRequest)
+		testutil.Equal(t, name, p.preflights(t, "192.0.2.1", 1), c.want)
+	}
 }
 
 func testPreflightsFollowAnEditOfWhatIsBilled(t *testing.T, h home) {
@@ -96,4 +124,9 @@ func testPreflightsFollowAnEditOfWhatIsBilled(t *testing.T, h home) {
 	before := h.bill(t, "rebilled")
 	testutil.Equal(t, "after the edit", p.preflights(t, "192.0.2.2", 2), "[200 200]")
 	testutil.Equal(t, "the bill", h.bill(t, "rebilled"), before)
+
+	renamed := strings.Replace(quota, "quota", "allowance", 1)
+	_, err := h.admin.PutPolicyYAML(t.Context(), "rebilled", []byte("limits: ["+renamed+"]"), client.Force())
+	testutil.Must(t, err)
+	testutil.Equal(t, "after a rename", p.preflights(t, "192.0.2.3", 2), "[200 200]")
 }

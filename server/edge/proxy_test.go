@@ -82,6 +82,7 @@ func TestTheReverseProxy(t *testing.T) {
 		"passes requests unchanged":          testRequestsPassUnchanged,
 		"passes only what it checked":        testOnlyWhatWasCheckedPasses,
 		"keeps the application's headers":    testTheApplicationsHeadersStay,
+		"keeps ours beside unrelated ones":   testOnlyALimitOfTheApplicationReplacesOurHeaders,
 		"names the fix for an address":       testAnUnknownAddressNamesTheFix,
 		"hides the edge's API":               testTheAPIIsUnreachable,
 		"refuses other protocols":            testOtherProtocolsAreRefused,
@@ -100,7 +101,8 @@ func TestTheReverseProxy(t *testing.T) {
 		"bills no 502 of its own":            testOurOwn502IsNotBilled,
 		"bills no preflight":                 testAPreflightSkipsBilledPolicies,
 		"limits a billed preflight":          testPreflightsObeyABilledPolicyForFree,
-		"passes preflights of unlisted keys": testADenyOfAllUnlistedKeysStopsOnlyBannedPreflights,
+		"passes preflights of unlisted keys": testPreflightsSkipAPolicyThatDeniesAllUnlistedKeys,
+		"spares billed policies preflights":  testAnUnbilledPolicyDecidesPreflightsAlone,
 		"follows edits for preflights":       testPreflightsFollowAnEditOfWhatIsBilled,
 		"bills no late answer":               testALateAnswerIsRefunded,
 		"counts and logs responses":          testResponsesAreCountedAndLogged,
@@ -172,6 +174,21 @@ func testOnlyWhatWasCheckedPasses(t *testing.T, h home) {
 			"X-Forwarded-Proto: https", "X_Forwarded_For: 192.0.2.9",
 			"X-Real-IP: 192.0.2.9", "X_Real_IP: 192.0.2.9", "Forwarded: for=192.0.2.9")
 		testutil.Equal(t, "trusting "+trust, got.body, "app: GET /\r\nHost: h\r\nX-Api-Key: k\r\n"+want)
+	}
+}
+
+func testOnlyALimitOfTheApplicationReplacesOurHeaders(t *testing.T, h home) {
+	h.mustPut(t, "tokens", "{limits: [{rate: 9, per: 8760h}], headers: [x-ratelimit]}")
+	config := proxy.Config{Policies: []string{"tokens"}}
+	p := startProxied(t, h.url, config, func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-RateLimit-"+r.URL.Path[1:], "77")
+	})
+	for theirs, want := range map[string]string{
+		"Remaining-Tokens": "[9]", "Resource": "[9]", "Limit": "[77]", "Remaining": "[]", "Reset": "[]",
+	} {
+		got := p.send(t, "GET /"+theirs).header
+		testutil.Equal(t, "the limit beside "+theirs, fmt.Sprint(got.Values("X-RateLimit-Limit")), want)
+		testutil.Equal(t, theirs, fmt.Sprint(got.Values("X-RateLimit-"+theirs)), "[77]")
 	}
 }
 
