@@ -129,8 +129,6 @@ func nodeProblems(c *api.Cluster) (list []string) {
 		case n.Reachable:
 		case n.Problem != "":
 			down = append(down, n.ID)
-		case AwaitsVote(c, n.ID):
-			joining = append(joining, n.ID) // the others have not heard from it yet
 		default:
 			down = append(down, n.ID)
 			silent = append(silent, n.ID)

@@ -30,13 +30,13 @@ func fakeCluster(nodes int, hasLeader bool, down ...string) *api.Cluster {
 
 func TestAssessNamesWhatIsWrong(t *testing.T) {
 	rejected, expired := fakeCluster(3, withLeader, "n2"), fakeCluster(3, withLeader)
-	joining, needed := fakeCluster(4, withLeader, "n4"), fakeCluster(3, withLeader)
+	downWithoutVote, needed := fakeCluster(4, withLeader, "n4"), fakeCluster(3, withLeader)
 	needed.Shards[1].Members[2].Voter = false
 	partial := fakeCluster(5, withLeader, "n4", "n5")
 	partial.ReplicationFactor = "3"
 	partial.Shards[1] = api.ShardStatus{ID: 1, Members: partial.Shards[1].Members[2:]}
-	for i := range joining.Shards {
-		joining.Shards[i].Members[3].Voter = false
+	for i := range downWithoutVote.Shards {
+		downWithoutVote.Shards[i].Members[3].Voter = false
 	}
 	rejected.Nodes[1].Problem, expired.Nodes[1].Problem = "its certificate is wrong", "tls.crt has expired"
 	repairing, diskFull := fakeCluster(5, withLeader), fakeCluster(1, withLeader)
@@ -76,8 +76,8 @@ func TestAssessNamesWhatIsWrong(t *testing.T) {
 		{partial, "unhealthy: some shards have lost their majority: n4 and n5 are not responding."},
 		{oneWiped, "degraded: n2 restarted without any data. Check its --data-dir. If the data is lost, " +
 			"run 'rlstore cluster replace n2'.\nn3 is not"},
-		{needed, "degraded: n3 has just joined"},
-		{joining, "degraded: n4 has just joined and is copying the data. Wait until it can vote.\n\n"},
+		{needed, "degraded: n3 has just joined and is copying the data. Wait until it can vote.\n"},
+		{downWithoutVote, "degraded: n4 is not responding. Check its log and restart it."},
 		{fakeCluster(3, withLeader), "healthy: 3 nodes are up"},
 		{fakeCluster(3, withLeader, "n2"),
 			"degraded: n2 is not responding. Check its log and restart it. If the machine is lost, start a node with " +
