@@ -185,15 +185,15 @@ func TestTheEdgesLogIsReplayedAsTheEdgeChecksIt(t *testing.T) {
 		return lines
 	}
 	r := mustRun(t, policies, accesslog.Fields{}, log)
-	testutil.Equal(t, "requests and skipped lines", fmt.Sprint(r.Requests, r.Skipped), "7 5")
+	testutil.Equal(t, "requests and skipped lines", fmt.Sprint(r.Requests, r.Skipped), "12 0")
 	testutil.Equal(t, "the keys", strings.Join(summary(r), "\n"), `site 3 [{192.0.2.1 5 3}]
 web 3 [{ann 2 1}]
 search 1 []
 login 0 []
-new 3 [{192.0.2.1 5 4}]
+new 4 [{192.0.2.3 6 5} {192.0.2.1 3 2} {ann 2 1}]
 new-keys 2 [{ann 2 1}]
-new-networks 1 [{192.0.2.0/24 7 6}]`)
-	testutil.Contains(t, "the notes of web", fmt.Sprint(r.Policies[1].Notes), "Left out", "3 requests")
+new-networks 1 [{192.0.2.0/24 12 11}]`)
+	testutil.Contains(t, "the notes of web", fmt.Sprint(r.Policies[1].Notes), "Left out", "8 requests")
 
 	r = mustRun(t, policies, accesslog.Fields{Key: []string{"remote_addr"}}, log)
 	testutil.Equal(t, "with --key", summary(r)[1], "web 3 [{192.0.2.1 2 1}]")
