@@ -157,6 +157,15 @@ func TestAKeyInUseGetsCreditsAndPausesUntilItsHashHasARecord(t *testing.T) {
 	}
 }
 
+func TestSpentCreditsDoNotAdmitARawKey(t *testing.T) {
+	const prepaid = `PUT  {"limits":[{"name":"m","rate":0,"per":"month","keep":1,"credits":true}]`
+	node := newTestNode(t)
+	node.mustEdit(prepaid+"}", grantTo(rawKey, 1), takeFor(rawKey))
+	wantResponse(t, node.edit(prepaid+`,"check":{"key":["secret:K"]}}`, "?force=true"), 200)
+	wantProblem(t, node.edit(grantTo(rawKey, 5000), ""), api.InvalidRequest, keyhash.Of(rawKey))
+	node.mustEdit(keyEdit("reset", rawKey, ""), grantTo(keyhash.Of(rawKey), 5000))
+}
+
 func TestAVoidedGrantDoesNotAdmitARawKey(t *testing.T) {
 	node := newTestNode(t)
 	node.mustEdit(paidPolicy(""), grantTo(rawKey, 2), grantTo(keyhash.Of(rawKey), 2),
