@@ -79,6 +79,9 @@ func TestEditsThatWouldSurpriseACustomerNeedForce(t *testing.T) {
 			member(`"limits":[{"name":"month","rate":200}]`)}, ""},
 		"a cap before a tag's downgrade": {[]string{tag(pro + `,"ttl":"1h","then":{"plan":"free"}`),
 			member(`"limits":[{"name":"month","rate":200}]`)}, ""},
+		"a raise for a key of a tag on an empty plan": {[]string{tag(`"plan":"free"`), member(raiseBurst)}, ""},
+		"a raise above a tag's contract on an empty plan": {[]string{tag(`"plan":"free"`), tag(raiseBurst),
+			member(burstWith(`"burst":5000`))}, "keep this raise"},
 		"a boost for a key of a tag":      {[]string{tag(pro), member(brief)}, ""},
 		"a raise for a key with a plan":   {[]string{tag(pro), member(pro), member(raiseBurst)}, ""},
 		"a raise for a key of a free tag": {[]string{tag(raiseBurst), member(burstWith(`"rate":5000`))}, ""},
@@ -122,6 +125,13 @@ func TestEditsThatWouldSurpriseACustomerNeedForce(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAChangeThatKeepsAShortBilledPeriodNeedsNoForce(t *testing.T) {
+	s := openShop(t, newTestNode(t), `{"limits":[{"algorithm":"fixed_window","rate":900,"per":"15m","keep":96}]}`)
+	s.write(`"limits":[{"rate":3000}]`, `"limits":[{"rate":4000,"per":"15m"}]`)
+	s.wantLimits("k", "default 4000")
+	wantProblem(t, s.try(`"limits":[{"rate":4000,"per":"1m"}]`), api.NeedsForce, "another period")
 }
 
 func TestAFileCanChangeAPeriodInThePolicyAndInItsContract(t *testing.T) {
