@@ -38,19 +38,20 @@ func applyOlderFiles(t *testing.T, n *process.Node) {
 	mustCommand(t, n, "policy", "override", "set", "two", "vip", "--limit=rate=5000,per=1s")
 }
 
-// checkOlderFiles checks that the files still match their lists, and that an export doesn't bring back the limits
-// which a list omits.
+// checkOlderFiles checks that one apply turns the lists into the files' contracts, and that an export doesn't bring
+// back the limits which a list omits.
 func checkOlderFiles(t *testing.T, n *process.Node) {
 	for _, text := range []string{entriesFile, beneathFile} {
+		mustCommand(t, n, "policy", "apply", fileWith(t, text))
 		mustCommand(t, n, "policy", "diff", fileWith(t, text))
-		testutil.Contains(t, "the output", mustCommand(t, n, "policy", "apply", fileWith(t, text)), "unchanged")
 	}
-
-	shop := mustCommand(t, n, "policy", "apply", fileWith(t, fmt.Sprintf(shopFile, ""))) // diff reports its unlisted allow
-	testutil.Contains(t, "the output", shop, "unchanged")
+	mustCommand(t, n, "take", "api", "complete", "50")
+	mustCommand(t, n, "take", "wide", "k", "5")
+	applyShop(t, n, "")
 
 	saved := fileWith(t, mustCommand(t, n, "policy", "get", "two", "--overrides"))
-	mustCommand(t, n, "policy", "apply", saved)
+	_, err := run("", n.Bin, "policy", "apply", saved, "--endpoints="+n.URL(), "--timeout=1m")
+	testutil.Contains(t, "the refusal", fmt.Sprint(err), "list each limit in the entry")
 	mustCommand(t, n, "take", "two", "vip", "5000")
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/httpapi"
@@ -120,7 +121,8 @@ func TestApplyingAnUnchangedExportChangesNothing(t *testing.T) {
 		list := pick(rng, "", "", "{name: burst, rate: 300, per: 1s}, {name: quota, rate: 3000, per: month}",
 			"{name: burst, rate: 300, per: 1s}", "{name: other, rate: 5, per: 1m}")
 		if list != "" {
-			o := api.Override{Key: key, Limits: s.parse("api", "limits: ["+list+"]").Limits, FromFile: rng.IntN(3) == 0}
+			o := api.Override{Key: key, Limits: s.parse("api", "limits: ["+list+"]").Limits}
+			o.FromFile = len(o.Limits) < 2 || rng.IntN(3) == 0 // otherwise, a list that omits limits is refused
 			s.mustChange(catalogfsm.Command{PutOverride: &catalogfsm.PutOverride{Policy: "api", Override: o}})
 			history[key] = []string{fmt.Sprint(list, " from a file: ", o.FromFile)}
 		}
@@ -138,6 +140,47 @@ func TestApplyingAnUnchangedExportChangesNothing(t *testing.T) {
 			testutil.Equal(t, fmt.Sprintf("%s after %q", key, history[key]), s.termsOf("api", key), want)
 		}
 	}
+}
+
+// storeWithList returns a finalized store whose key k has a list from format 10.
+func storeWithList(t *testing.T, list string, isFromFile bool) *agedStore {
+	s := newAgedStore(t, formats.Terms.Since()-1)
+	p := s.parse("api", soldLimits+", "+soldPlans)
+	s.mustChange(catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: p}})
+	o := api.Override{Key: "k", Limits: s.parse("api", "limits: ["+list+"]").Limits, FromFile: isFromFile}
+	s.mustChange(catalogfsm.Command{PutOverride: &catalogfsm.PutOverride{Policy: "api", Override: o}})
+	s.mustChange(catalogfsm.Command{SetFormat: &catalogfsm.SetFormat{Format: header.Newest, Secret: make([]byte, 16)}})
+	return s
+}
+
+func TestAnExportedListThatOmitsLimitsIsRefusedInsteadOfChanged(t *testing.T) {
+	t.Parallel()
+	rng := rand.New(rand.NewPCG(testutil.Seed(t), 0))
+	for range 40 {
+		list := pick(rng, "{name: burst, rate: 300, per: 1s}", "{name: other, rate: 300, per: 1m}")
+		s := storeWithList(t, list, false)
+		exported := s.mustRun("", "get api --overrides")
+		testutil.Contains(t, "the export", exported, "rate: 300")
+		code, _, stderr := s.run(exported, "apply -f -")
+		testutil.Equal(t, "the exit code", code, cli.ExitFailed)
+		testutil.Contains(t, "the refusal", stderr, "list each limit in the entry")
+
+		steps := s.addRandomLayers(rng, "k")
+		before := s.termsOf("api", "k")
+		s.run(s.mustRun("", "get api --overrides"), "apply -f -")
+		testutil.Equal(t, fmt.Sprintf("%s after %q", list, steps), s.termsOf("api", "k"), before)
+	}
+}
+
+func TestAnEntryReplacesTheListThatItOnceBecameWithTheSameLimits(t *testing.T) {
+	t.Parallel()
+	s := storeWithList(t, "{name: burst, rate: 300, per: 1s}, {name: quota, rate: 1000, per: month}", true)
+	const file = "{name: api, " + soldLimits + ", " + soldPlans +
+		", overrides: [{key: k, limits: [{name: burst, rate: 300}]}]}"
+	before := s.termsOf("api", "k")
+	testutil.Contains(t, "the first apply", s.mustRun(file, "apply -f -"), "1 changed")
+	testutil.Equal(t, "the terms", s.termsOf("api", "k"), before)
+	s.mustRun(file, "diff -f -")
 }
 
 func TestAListedStackIsCopiedWholeOrRefused(t *testing.T) {

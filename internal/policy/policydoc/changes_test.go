@@ -61,16 +61,3 @@ func TestAChangeHasOnlyTheFieldsThatItSets(t *testing.T) {
 		testutil.Equal(t, c.limits, strings.ReplaceAll(string(text), `"`, ""), "["+c.want+"]")
 	}
 }
-
-func TestAFileAlsoHasItsLimitsAsOlderVersionsReadThem(t *testing.T) {
-	docs, errs := ParseAll([]byte("name: p\n" + oneLimit + `
-overrides:
-  - {key: unnamed, limits: [{rate: 1,000,000, per: 1s}]}
-  - {key: named, merge: true, limits: [{name: b, rate: 7, per: 1s}]}`))
-	testutil.Equal(t, "errors", formatErrors(errs), "")
-	d := docs[0]
-	older := d.Overrides[0].Limits[0]
-	older.Name = "default"
-	testutil.Equal(t, "entries that differ", len(d.AsWritten), 1)
-	testutil.Equal(t, "the unnamed limit", d.AsWritten[api.OverrideID{Key: "unnamed"}][0], older)
-}
