@@ -233,7 +233,7 @@ func TestNoFieldOfAnEntryIsIgnored(t *testing.T) {
 		} {
 			code, _, stderr := s.run(input, command)
 			testutil.Equal(t, command+" fails for "+field, code != 0, true)
-			testutil.Contains(t, command, stderr, field+": ")
+			testutil.Contains(t, command, stderr, "stdin:1: ", field+`: for "k", `)
 		}
 	}
 }

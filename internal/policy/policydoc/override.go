@@ -169,7 +169,7 @@ func (c *checker) readEntry(n *yaml.Node) api.Override {
 	}
 	reject := func(name string, isLost bool, text string) {
 		if field := findField(n, name); field != nil && isLost {
-			c.errorf(field, name, "%s", text)
+			c.errorf(field, name, "for %s, %s", quote(o.ID().String()), text) // a listing may be a single line
 		}
 	}
 	for _, name := range []string{"author", "at", "replaced", "dropped"} {

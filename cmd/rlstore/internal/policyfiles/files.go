@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -150,7 +151,7 @@ func Read(a *cli.App, path string) ([]byte, error) {
 	}
 	text, err := bounded.ReadAll(in, policydoc.MaxFileBytes)
 	if errors.As(err, new(bounded.TooLargeError)) {
-		return nil, fmt.Errorf("%v; split it", err)
+		return nil, &fs.PathError{Op: "read", Path: Name(path), Err: fmt.Errorf("%v; split it", err)}
 	}
 	return text, err
 }
