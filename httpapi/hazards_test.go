@@ -140,7 +140,7 @@ func TestRoutineEditsNeedNoForce(t *testing.T) {
 	put := func(fields string) string { return `PUT /overrides {` + fields + `}` }
 	for name, edits := range map[string][]string{
 		"a subscription's life": {"PUT  " + withPlans + "}", put(`"key":"k","plan":"pro","ttl":"1h"`),
-			put(`"key":"k","plan":"pro","starts_on":7`), put(`"key":"k","merge":true,"ttl":"1h","limits":[{"name":"a","rate":7}]`),
+			put(`"key":"k","plan":"pro","starts_on":7`), put(`"key":"k","ttl":"1h","limits":[{"name":"a","rate":7}]`),
 			put(`"key":"k","plan":"pro","until":"renewal","then":{"plan":"free"}`), put(`"key":"k","action":"deny"`),
 			put(`"key":"k","plan":"free"`), "DELETE /overrides?key=k ", "DELETE  "},
 		"a contract": {"PUT  " + withPlans + "}", put(`"key":"k","limits":[` + perMonth + `]`), put(`"key":"k","action":"allow"`)},

@@ -52,9 +52,3 @@ func TestAnOlderListDoesNotGainOverageWhenAFileReplacesIt(t *testing.T) {
 		wantProblem(t, s.try(`"from_file":true,`+edited), api.NeedsForce, "add overage: true or overage: false")
 	}
 }
-
-func TestTheMergeOfAnOlderClientStillLeavesAKeyItsCredits(t *testing.T) {
-	s := openShop(t, newTestNode(t), `{"limits":[{"name":"month","rate":100,"per":"month","credits":true}]}`)
-	s.write(`"merge":true,"limits":[{"rate":0}]`)
-	s.wantKinds("contract")
-}

@@ -23,7 +23,6 @@ const (
 	shopPolicy = `{` + shopLimits + `,` + shopPlans + `}`
 
 	raiseBurst = `"limits":[{"name":"burst","burst":900}]`
-	mergeBurst = `"merge":true,` + raiseBurst
 	allLimits  = `"limits":[{"name":"burst","rate":7,"per":"1s"},{"name":"month","rate":70,"per":"month"}]`
 	downgrade  = `"plan":"pro","until":"renewal","then":{"plan":"free"}`
 )
@@ -95,15 +94,14 @@ func (s shop) wantLimits(key, want string) {
 	testutil.Equal(s.t, "the limits of "+key, strings.Join(limits, ", "), want)
 }
 
-// Clients of 0.17.0 may send merge.
 func TestAChangeKeepsThePlansOverageAndBillingDay(t *testing.T) {
 	s := openShop(t, newTestNode(t), shopPolicy)
-	s.write(`"plan":"metered","starts_on":17`, `"ttl":"1h",`+mergeBurst)
+	s.write(`"plan":"metered","starts_on":17`, `"ttl":"1h",`+raiseBurst)
 	s.wantLimits("k", "burst 10/900, month 500+ on 17")
-	s.write(`"ttl":"2h","merge":true,"limits":[{"name":"month","overage":false}]`)
+	s.write(`"ttl":"2h","limits":[{"name":"month","overage":false}]`)
 	s.wantLimits("k", "burst 10/900, month 500 on 17")
 
-	s.write(`"key":"vip:*","plan":"metered"`, `"key":"vip:1","ttl":"1h",`+mergeBurst)
+	s.write(`"key":"vip:*","plan":"metered"`, `"key":"vip:1","ttl":"1h",`+raiseBurst)
 	s.wantLimits("vip:1", "burst 10/900, month 500+")
 }
 
@@ -112,20 +110,31 @@ func TestAChangeThatCannotApplyIsInvalid(t *testing.T) {
 	for limits, want := range map[string]string{
 		`{"name":"brust","rate":5}`:   "use burst or month",
 		`{"rate":5}`:                  "say which limit",
-		`{"rate":0}`:                  "say which limit",
 		`{"name":"burst"}`:            "changes nothing",
 		`{"name":"month","burst":5}`:  "only token_bucket",
 		`{"name":"burst","rate":"?"}`: "rate",
 	} {
-		wantProblem(t, s.try(`"merge":true,"limits":[`+limits+`]`), api.InvalidPolicy, want)
+		wantProblem(t, s.try(`"limits":[`+limits+`]`), api.InvalidPolicy, want)
 	}
-	stale := s.put("/v1/policies/p/overrides", `{"key":"k",`+mergeBurst+`}`, `If-Match: "1"`)
+	stale := s.put("/v1/policies/p/overrides", `{"key":"k",`+raiseBurst+`}`, `If-Match: "1"`)
 	wantProblem(t, stale, api.RevisionConflict, "")
-	wantProblem(t, s.put("/v1/policies/none/overrides", `{"key":"k",`+mergeBurst+`}`), api.UnknownPolicy, "")
+	wantProblem(t, s.put("/v1/policies/none/overrides", `{"key":"k",`+raiseBurst+`}`), api.UnknownPolicy, "")
 }
 
 func TestAnUnnamedRate0AmongSeveralLimitsDeniesAllTakes(t *testing.T) {
 	wantFields(t, openShop(t, newTestNode(t), shopPolicy).try(`"limits":[{"rate":0}]`), 201, `{"action":"deny"}`)
+}
+
+// If merge were ignored, this write would lock out a prepaid key.
+func TestMergeIsRejected(t *testing.T) {
+	s := openShop(t, newTestNode(t), `{"limits":[{"name":"month","rate":100,"per":"month","credits":true}]}`)
+	const write = `{"key":"k","merge":true,"limits":[{"rate":0}]}`
+	for _, edit := range []string{"PUT /overrides " + write, `PATCH /overrides {"put":[` + write + `]}`} {
+		wantProblem(t, s.edit(edit, ""), api.InvalidPolicy, "name each limit that changes, and omit merge")
+	}
+	s.wantKinds("")
+	s.write(`"limits":[{"name":"month","rate":0}]`)
+	s.wantKinds("contract")
 }
 
 func TestConcurrentChangesAllTakeEffect(t *testing.T) {
@@ -212,12 +221,7 @@ func TestOnlyRequestsForKindsGetNewFields(t *testing.T) {
 			s.write(`"key":"k*",`+raiseBurst, `"plan":"pro"`, closed[1:len(closed)-1], `"action":"ban"`,
 				`"action":"allow"`)
 			r := s.edit(strings.Replace(request, "/v1/explain", "/v1/explain"+query, 1), query)
-			wantResponse(t, r, 200)
-			if query == "?include=kinds" {
-				wantResponse(t, r, 200, `"kind"`, `"stated"`)
-			} else {
-				wantWithout(t, r, `"kind"`, `"stated"`, `"layers"`, `"terms"`, `"merge"`)
-			}
+			wantResponse(t, r, 200, `"kind"`, `"stated"`)
 		}
 	}
 }

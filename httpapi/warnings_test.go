@@ -66,7 +66,7 @@ func TestWritesOfOverridesWarnAlikeAloneAndInABatch(t *testing.T) {
 		"plans":{"free":[{"name":"m","rate":10}],"pro":[{"name":"m","rate":50}]}}`
 	const free, trial = `"plan":"free","starts_on":17`, `"plan":"pro","ttl":"336h"`
 	const downgrade = `"plan":"pro","until":"renewal","then":{"plan":"free"}`
-	const merge = `"merge":true,"until":"renewal","limits":[{"name":`
+	const boost = `"until":"renewal","limits":[{"name":`
 	own := func(rate int) string {
 		return fmt.Sprintf(`"limits":[{"name":"a","rate":%d,"per":"1s"},{"name":"m","algorithm":"fixed_window","rate":9,"per":"month","keep":1}]`, rate)
 	}
@@ -81,7 +81,7 @@ func TestWritesOfOverridesWarnAlikeAloneAndInABatch(t *testing.T) {
 		{"", []string{free, trial, `"plan":"pro","ttl":"720h"`}},
 		{"", []string{`"plan":"pro"`, downgrade, downgrade}},
 		{"", []string{own(6), own(7)}},
-		{"", []string{free, merge + `"a","rate":7}]`, merge + `"m","rate":70}]`}},
+		{"", []string{free, boost + `"a","rate":7}]`, boost + `"m","rate":70}]`}},
 		{"", []string{`"action":"ban","ttl":"1h"`, `"action":"ban"`}},
 		{"", []string{free, `"action":"deny"`}},
 		{"", []string{free, trial, `"plan":"free"`}},

@@ -23,11 +23,11 @@ const (
 	maxOverrideTTL = year
 )
 
-// overrideFields are the fields that a document may have. Those after then are ignored, because responses or older
-// clients have them; for files, see [checker.readEntry]. expires_in_ms is rejected instead: ignoring it would
-// make a temporary override permanent.
+// overrideFields are the fields that a document may have. Those after then are ignored, because responses have them;
+// for files, see [checker.readEntry]. expires_in_ms is rejected instead: ignoring it would make a temporary override
+// permanent.
 var overrideFields = []string{
-	"key", "network", "limits", "plan", "starts_on", "from_file", "action", "reason", "ttl", "until", "then", "merge",
+	"key", "network", "limits", "plan", "starts_on", "from_file", "action", "reason", "ttl", "until", "then",
 	"expires_in_ms", "author", "at", "revision", "replaced", "dropped", "kind",
 }
 
@@ -120,6 +120,11 @@ func (p WriteParser) ParseList(path string, docs []json.RawMessage) ([]api.Overr
 }
 
 func (c *checker) readOverride(n *yaml.Node) (o api.Override) {
+	if field := findField(n, "merge"); field != nil {
+		c.errorf(field, "merge", "no longer supported; name each limit that changes, and omit merge. "+
+			"Without a name, the rate 0 becomes a deny")
+		return o
+	}
 	fields, ok := c.readMapping(n, "", "{key: vip:*, limits: [{rate: 100, per: 1s}]}", overrideFields)
 	if !ok {
 		return o
@@ -285,9 +290,7 @@ func (c *checker) readOverrideEffect(n *yaml.Node, fields fieldMap, id api.Overr
 	if list == nil || list.Kind != yaml.SequenceNode || len(list.Content) == 0 || len(list.Content) > policy.MaxLimits {
 		return c.readRequiredLimits(n, "", fields), "" // it says what is wrong
 	}
-	// With merge, older clients and files close the limit and keep its credits. A deny would lock out a prepaid key.
-	merges := fields["merge"] != nil && c.readBool(fields["merge"], "merge")
-	if !merges && c.standsForDeny(list) {
+	if c.standsForDeny(list) {
 		return nil, api.ActionDeny
 	}
 	return c.readChanges(list, id), ""
