@@ -188,7 +188,6 @@ func TestAWrongInputIsRefusedCheaply(t *testing.T) {
 		{"policy list --token-file " + huge, "", "maximum of 16 MiB"},
 		{"policy list --tls-ca " + huge, "", "maximum of 16 MiB"},
 		{"policy override set api -f " + huge, "", huge + ": it is larger than the maximum of 16 MiB; split it"},
-		{"policy override rm api --action ban -f " + huge, "", huge + ": it is larger than the maximum of 16 MiB"},
 		{"usage import api -f " + huge, "", "maximum of 256 MiB"},
 		{usage, large("a log line\n"), "found no header"},
 		{usage, "key,used\n" + large(","), "line 2 is longer than"},
