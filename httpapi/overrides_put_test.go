@@ -61,7 +61,7 @@ func (s shop) remove(query string) response { return s.edit("DELETE /overrides "
 func (s shop) explain(key string, anonymous bool) api.Explanation {
 	s.t.Helper()
 	body := fmt.Sprintf(`{"policy":"p","key":%q,"anonymous":%t}`, key, anonymous)
-	return decodeInto[api.Explanation](s.t, s.post("/v1/explain?include=kinds", body))
+	return decodeInto[api.Explanation](s.t, s.post("/v1/explain", body))
 }
 
 // wantKinds checks the kinds of the layers of k, from the top down.
@@ -206,8 +206,8 @@ func TestAnUnnamedRemovalMustBeUnambiguous(t *testing.T) {
 	s.wantKinds("")
 }
 
-// Generated clients reject unknown fields.
-func TestOnlyRequestsForKindsGetNewFields(t *testing.T) {
+// Clients still send include, which nodes of 0.18.0 need.
+func TestResponsesDescribeLayersWithAndWithoutInclude(t *testing.T) {
 	const closed = `{"key":"k","limits":[{"name":"month","rate":0,"overage":false}]}`
 	for _, request := range []string{
 		"GET /overrides ", "GET /revisions ", "PUT /overrides " + closed, `PUT /overrides {"key":"k","plan":"free"}`,
@@ -226,6 +226,13 @@ func TestOnlyRequestsForKindsGetNewFields(t *testing.T) {
 	}
 }
 
+func TestHTTPSettingsSayWhetherAPolicyIsBilled(t *testing.T) {
+	s := openShop(t, newTestNode(t), shopPolicy)
+	for _, query := range []string{"", "&include=billed"} {
+		wantFields(t, s.get("/v1/http-settings?policy=p"+query), 200, `{"billed":true}`)
+	}
+}
+
 func TestWritingBackAnOverrideChangesNothing(t *testing.T) {
 	expiry := regexp.MustCompile(`"expires_in_ms":\d+,`)
 	for _, fields := range []string{
@@ -241,16 +248,14 @@ func TestWritingBackAnOverrideChangesNothing(t *testing.T) {
 		s := openShop(t, newTestNode(t), shopPolicy)
 		s.write(`"plan":"pro","starts_on":17`)
 		s.write(fields)
-		for _, query := range []string{"", "?include=kinds"} {
-			read := func() string {
-				list := decodeInto[struct{ Overrides []json.RawMessage }](t, s.edit("GET /overrides ", query))
-				return expiry.ReplaceAllString(string(list.Overrides[0]), "")
-			}
-			before := read()
-			wantResponse(t, s.edit("PUT /overrides "+before, ""), 200)
-			wantResponse(t, s.edit(`PATCH /overrides {"put":[`+before+`]}`, ""), 200)
-			testutil.Equal(t, "the override", read(), before)
+		read := func() string {
+			list := decodeInto[struct{ Overrides []json.RawMessage }](t, s.edit("GET /overrides ", ""))
+			return expiry.ReplaceAllString(string(list.Overrides[0]), "")
 		}
+		before := read()
+		wantResponse(t, s.edit("PUT /overrides "+before, ""), 200)
+		wantResponse(t, s.edit(`PATCH /overrides {"put":[`+before+`]}`, ""), 200)
+		testutil.Equal(t, "the override", read(), before)
 	}
 }
 

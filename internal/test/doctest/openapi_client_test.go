@@ -3,8 +3,14 @@
 package doctest
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -38,6 +44,24 @@ func TestOpenAPIHasNoUnquotedComma(t *testing.T) {
 
 // generatedOutput is what the programs in testdata print: a warn_at, and then a take's allowed and remaining.
 const generatedOutput = "80%,100% true 4\n"
+
+// startLaterRelease returns the URL of a node whose responses have gained a field.
+func startLaterRelease(t *testing.T) string {
+	node, err := url.Parse(startNode(t).HTTPURL())
+	testutil.Must(t, err)
+	proxy := httputil.NewSingleHostReverseProxy(node)
+	proxy.ModifyResponse = func(res *http.Response) error {
+		defer res.Body.Close()
+		body, err := io.ReadAll(res.Body)
+		body = bytes.Replace(body, []byte(`{"`), []byte(`{"added_later":1,"`), 1)
+		res.Body = io.NopCloser(bytes.NewReader(body))
+		res.Header.Del("Content-Length")
+		return err
+	}
+	server := httptest.NewServer(proxy)
+	t.Cleanup(server.Close)
+	return server.URL
+}
 
 // clientProject is a directory with openapi.yaml and a program that uses a generated client.
 type clientProject struct {
@@ -77,7 +101,7 @@ func TestAGeneratedGoClientMakesACall(t *testing.T) {
 		testutil.SkipOrFail(t, "this needs oapi-codegen from a Go module proxy: %v", err)
 	}
 	p.run("go", "tool", "oapi-codegen", "-package", "rlstore", "-o", "rlstore/client.go", "openapi.yaml")
-	testutil.Equal(t, "the output", p.run("go", "run", ".", startNode(t).HTTPURL()), generatedOutput)
+	testutil.Equal(t, "the output", p.run("go", "run", ".", startLaterRelease(t)), generatedOutput)
 }
 
 func TestOpenAPIIsValidAndAGeneratedTypeScriptClientMakesACall(t *testing.T) {
@@ -99,7 +123,7 @@ func TestOpenAPIIsValidAndAGeneratedTypeScriptClientMakesACall(t *testing.T) {
 	p.run(filepath.Join(bin, "openapi-typescript"), "openapi.yaml", "-o", "rlstore.d.ts")
 	p.run(filepath.Join(bin, "tsc"), "--strict", "--skipDefaultLibCheck", "--module", "nodenext", "--target", "es2024",
 		"client.ts", "example.ts", "call.ts")
-	testutil.Equal(t, "the output", p.run("node", "call.js", startNode(t).HTTPURL()), generatedOutput)
+	testutil.Equal(t, "the output", p.run("node", "call.js", startLaterRelease(t)), generatedOutput)
 }
 
 // manualArgs returns the arguments that docs/http-api.md gives a generator.
@@ -136,7 +160,7 @@ func TestAGeneratedJavaClientMakesACall(t *testing.T) {
 	testutil.Must(t, err)
 	p.run("javac", append(sources, "Main.java", "-J"+quickStart, "-proc:none", "-encoding", "UTF-8", "-cp", "lib/*",
 		"-sourcepath", "src/main/java", "-d", "classes")...)
-	output := p.run("java", quickStart, "-ea", "-cp", "classes:lib/*", "Main", startNode(t).HTTPURL())
+	output := p.run("java", quickStart, "-ea", "-cp", "classes:lib/*", "Main", startLaterRelease(t))
 	testutil.Equal(t, "the output", output, generatedOutput)
 }
 
@@ -148,5 +172,5 @@ func TestAGeneratedPythonClientMakesACall(t *testing.T) {
 		testutil.SkipOrFail(t, "this needs a Python with openapi-python-client; set PYTHON to one: %v", err)
 	}
 	p.run(python, append([]string{"-m", "openapi_python_client"}, manualArgs(t, "openapi-python-client")...)...)
-	testutil.Equal(t, "the output", p.run(python, "call.py", startNode(t).HTTPURL()), generatedOutput)
+	testutil.Equal(t, "the output", p.run(python, "call.py", startLaterRelease(t)), generatedOutput)
 }

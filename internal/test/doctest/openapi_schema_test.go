@@ -5,6 +5,7 @@ package doctest
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"net/http"
 	"regexp"
 	"strings"
@@ -112,8 +113,22 @@ func (o *openAPI) checkBody(spec map[string]any, media string, body []byte) erro
 	if err != nil {
 		return err
 	}
-	root := map[string]any{"components": o.doc["components"], "allOf": []any{c["schema"]}}
+	components := map[string]any{"schemas": o.closedSchemas()}
+	root := map[string]any{"components": components, "allOf": []any{c["schema"]}}
 	compiler := jsonschema.NewCompiler()
 	testutil.Must(o.t, compiler.AddResource("body.json", root))
 	return compiler.MustCompile("body.json").Validate(value)
+}
+
+// closedSchemas returns schemas that reject undocumented fields. The published ones must let responses gain fields.
+func (o *openAPI) closedSchemas() map[string]any {
+	schemas := maps.Clone(o.at("components", "schemas"))
+	for name := range schemas {
+		schema := maps.Clone(o.at("components", "schemas", name))
+		if schema["properties"] != nil && schema["additionalProperties"] == nil {
+			schema["additionalProperties"] = false
+		}
+		schemas[name] = schema
+	}
+	return schemas
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/httpapi"
+	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
 var pathParameter = regexp.MustCompile(`\{[a-z]+\}`)
@@ -127,7 +128,45 @@ func TestOpenAPIHasEveryField(t *testing.T) {
 	}
 }
 
-// A strict client rejects a response with a field that its schema lacks.
+func TestEveryResponseMayGainFields(t *testing.T) {
+	o, seen := readOpenAPI(t), map[string]bool{}
+	var walk func(at string, node any)
+	walk = func(at string, node any) {
+		switch node := node.(type) {
+		case []any:
+			for _, item := range node {
+				walk(at, item)
+			}
+		case map[string]any:
+			if node["additionalProperties"] == false {
+				t.Errorf("%s is in a response, but rejects new fields; remove its additionalProperties", at)
+			}
+			if ref, ok := node["$ref"].(string); ok && !seen[ref] {
+				seen[ref] = true
+				walk(ref, o.follow(node))
+			}
+			for _, child := range node {
+				walk(at, child)
+			}
+		}
+	}
+	for path := range o.at("paths") {
+		for method := range o.at("paths", path) {
+			walk(method+" "+path, o.at("paths", path, method, "responses"))
+		}
+	}
+	testutil.Equal(t, "a nested schema was checked", seen["#/components/schemas/Commit"], true)
+}
+
+func TestAnUndocumentedFieldFailsTheCheckOfAResponse(t *testing.T) {
+	o := readOpenAPI(t)
+	response := o.follow(o.at("paths", "/v1/reset", "post", "responses", "200"))
+	testutil.Must(t, o.checkBody(response, "application/json", []byte(`{"reset":true}`)))
+	err := o.checkBody(response, "application/json", []byte(`{"reset":true,"surprise":1}`))
+	testutil.Contains(t, "the error", fmt.Sprint(err), "surprise")
+}
+
+// A generated client hides the fields that its schema lacks.
 func TestADenialHasTheFieldsOfADecisionAndAProblem(t *testing.T) {
 	o := readOpenAPI(t)
 	for _, part := range []string{"Decision", "Problem"} {
