@@ -79,7 +79,7 @@ func screen(req *pageRequest, page, text string) (any, error) {
 	if len(s.Matches) > 0 {
 		return nil, nil
 	}
-	if page != "usage" {
+	if page != "usage" && !req.URL.Query().Has("exact") {
 		if to := pageOfLeadingTag(req, text, list); to != "" {
 			return to, nil
 		}

@@ -158,10 +158,24 @@ func TestAHashLeadsOnlyToThePoliciesThatCanCountUnderIt(t *testing.T) {
 	f.override("auth", api.Override{Key: keyhash.Of("sk_mistaken"), Action: api.ActionBan})
 	location, _ := f.search("/ui/", "key", "sk_mistaken", "")
 	testutil.Equal(t, "the page after a ban of the wrong hash", location, "")
+	f.page("/ui/key?hashed=key&key="+keyhash.Of("sk_mistaken"), "Lift ban")
+
+	f.take("auth", keyhash.OfBearer("sk_both"), 1)
+	f.take("header", keyhash.Of("sk_both"), 9)
+	location, _ = f.search("/ui/", "key", "sk_both", "")
+	wantInOrder(t, textOf(f.page(linkTo(t, f.page(location), "Its other hash"))), "header denied")
 
 	f.take("auth", keyhash.Of("sk_bare"), 1) // its holder sends Authorization without a scheme
 	_, text := f.find("sk_bare")
 	wantInOrder(t, text, keyhash.Of("sk_bare"), "auth allowed", "Ban this key")
+}
+
+func TestACustomersPageKeepsAPastedSecretOutOfTheURL(t *testing.T) {
+	f := newHashingFixture(t)
+	f.take("middleware", "{acme}", 1)
+	location, page := f.search("/ui/customer?tag=acme", "key", "{acme}sk_idle", "")
+	testutil.Equal(t, "the redirect", location, "")
+	testutil.Contains(t, "the choice", page, keyhash.Of("{acme}sk_idle"), "the text itself")
 }
 
 func TestALoginThroughAPlainProxyToATLSNodeSaysToUseHTTPS(t *testing.T) {

@@ -53,10 +53,14 @@ func (b *bucket) expectsOtherHash(kind string) bool {
 // ignores errors, because the page that the visitor gets instead shows them.
 func pageOfHash(req *pageRequest, secret string, list api.PolicyList) redirect {
 	secret = trimPasted(secret)
-	for _, h := range hashesOf(secret, list) {
-		if secret != "" && isKnown(req, h.Key, h.Kind, list) {
-			return redirect(h.Page())
-		}
+	known := slices.DeleteFunc(hashesOf(secret, list), func(h secretHash) bool {
+		return secret == "" || !isKnown(req, h.Key, h.Kind, list)
+	})
+	switch len(known) {
+	case 0:
+		return ""
+	case 1:
+		return redirect(known[0].Page())
 	}
-	return ""
+	return redirect(known[0].Page() + "&other=" + known[1].Key)
 }

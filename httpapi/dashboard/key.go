@@ -178,7 +178,7 @@ func keyPage(req *pageRequest) (any, error) {
 	for _, b := range buckets {
 		sharesPlan := slices.ContainsFunc(b.Plans(), func(plan string) bool { return plans[plan] })
 		switch {
-		case b.expectsOtherHash(req.FormValue("hashed")) && !b.hasUsage() && !active[b.part.Name]:
+		case b.expectsOtherHash(req.FormValue("hashed")) && !b.Seen && !b.isNamed(data.Key):
 			data.OtherHash = append(data.OtherHash, b.Name)
 		case b.needsCard(), b.Name == chosen && (!b.Anonymous || b.mayBeAnonymous()):
 			data.Buckets = append(data.Buckets, b)
