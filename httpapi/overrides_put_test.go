@@ -226,6 +226,12 @@ func TestResponsesDescribeLayersWithAndWithoutInclude(t *testing.T) {
 	}
 }
 
+func TestAnOverridesLimitsCanBeCopiedIntoAPlan(t *testing.T) {
+	const doc = `{"limits":[{"name":"month","rate":9,"per":"month","keep":1,"overage":true}],
+		"plans":{"capped":[{"name":"month","rate":5,"overage":false,"stated":"overage"}]}}`
+	wantResponse(t, newTestNode(t).do("PUT", "/v1/policies/new", doc, "Content-Type: application/json"), 201)
+}
+
 func TestHTTPSettingsSayWhetherAPolicyIsBilled(t *testing.T) {
 	s := openShop(t, newTestNode(t), shopPolicy)
 	for _, query := range []string{"", "&include=billed"} {

@@ -106,17 +106,23 @@ func (c *checker) readLimits(n *yaml.Node, path string, pool bool) []api.Limit {
 	return limits
 }
 
+// fieldsOfLimit returns the fields that n may have. A limit copied from a response can have "stated", which is ignored
+// because the response also has the zeros.
+func fieldsOfLimit(n *yaml.Node) []string {
+	if findField(n, "stated") != nil {
+		return append(slices.Clip(limitFields), "stated")
+	}
+	return limitFields
+}
+
 // readLimit reads one limit. Its name is "" if the document has none. For a change, base is the limit that it
 // changes, whose algorithm and period are the defaults. Otherwise, base is nil.
 func (c *checker) readLimit(n *yaml.Node, path string, base *api.Limit) api.Limit {
-	l, known := api.Limit{Algorithm: api.AlgorithmTokenBucket}, limitFields
+	l := api.Limit{Algorithm: api.AlgorithmTokenBucket}
 	if base != nil {
 		l.Algorithm, l.Per = base.Algorithm, base.Per
-		if findField(n, "stated") != nil { // it is from a response, which also has the zeros
-			known = append(slices.Clip(known), "stated")
-		}
 	}
-	fields, ok := c.readMapping(n, path, "{rate: 100, per: 1s}", known)
+	fields, ok := c.readMapping(n, path, "{rate: 100, per: 1s}", fieldsOfLimit(n))
 	if !ok {
 		return l
 	}

@@ -62,7 +62,7 @@ func (c *checker) readPlan(n *yaml.Node, path string, limits []api.Limit) []api.
 	}
 	for i, v := range n.Content {
 		at := fmt.Sprintf("%s[%d]", path, i)
-		fields, ok := c.readMapping(v, at, "{name: month, rate: 50000}", limitFields)
+		fields, ok := c.readMapping(v, at, "{name: month, rate: 50000}", fieldsOfLimit(v))
 		if !ok {
 			continue
 		}
