@@ -290,6 +290,7 @@ def test_get_expiry_reuses_the_answer_of_get_once_for_the_same_key_and_cost(endp
     assert costs_asked((get, "ann"), (get_expiry, "ann")) == [1]
     assert costs_asked((get, "ann"), (get, "ann"), (get_expiry, "ann"), (get_expiry, "ann")) == [1, 1, 1]
     assert costs_asked((get, "ann"), (get_expiry, "bob")) == [1, 1]
+    assert costs_asked((get, "bob"), (storage.clear, "bob"), (get_expiry, "bob")) == [1, 1]
     assert costs_asked((get, "ann"), (lambda key: storage.incr(key, 0), "ann"), (get_expiry, "ann")) == [1, 1]
     assert not strategy.hit(limit, "ann", cost=2)
     assert costs_asked((get, "ann"), (get_expiry, "ann")) == [1, 2]
