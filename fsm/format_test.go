@@ -21,7 +21,7 @@ import (
 var recordFormat = flag.Bool("record-format", false, "record the missing logs of a format that is not released")
 
 // releasedFormat is the newest format of the latest release.
-const releasedFormat = 11
+const releasedFormat = 12
 
 // The records of a recorded log.
 const (
@@ -77,6 +77,9 @@ var recordedLogs = map[string]struct {
 	"format12.bin":         {12, recordRandomEntries},
 	"format12_days.bin":    {11, recordLateDays},
 	"format12_upgrade.bin": {11, recordUpgrade},
+	"format13.bin":         {13, recordRandomEntries},
+	"format13_months.bin":  {12, recordFullMonths},
+	"format13_upgrade.bin": {12, recordUpgrade},
 }
 
 // During an upgrade, two versions apply the same log. They must return the same bytes, and read each other's
@@ -110,7 +113,7 @@ func TestTheRecordedLogsHaveEveryKindOfEntryAndRecord(t *testing.T) {
 		}
 	}
 	testutil.Equal(t, "kinds of entries", len(kinds), kindSecret)
-	testutil.Equal(t, "types of snapshot records", len(types), recFormat6Set-1) // only a full memory causes recClosed
+	testutil.Equal(t, "types of snapshot records", len(types), recFormat13Set-1) // recClosed needs a full memory
 }
 
 func TestAnEntryOfFormat7CannotUseFormat8(t *testing.T) {
@@ -459,6 +462,39 @@ func recordLateDays(r *recorder) {
 		}
 		r.addSnapshot()
 	}
+}
+
+// recordFullMonths moves the billing day of keys from the 1st to the 12th, on March 10. One key is next used
+// before the upgrade, and the other after it.
+func recordFullMonths(r *recorder) {
+	r.add(EncodeClock(0, time.Date(2027, time.March, 10, 12, 0, 0, 0, time.UTC).UnixNano()))
+	var now, revision uint64
+	step := func(format, startsOn uint8, key string, cost int64, isAllowed bool) {
+		month := wire.Limit{
+			Name: "m", Algorithm: wire.FixedWindow, Rate: 99, Burst: 99, Keep: 2, StartsOn: startsOn, WarnAt: 50,
+		}
+		now += second
+		revision++
+		set := wire.LimitSet{Policy: "p", Revision: revision, Limits: []wire.Limit{month}, HasPlansDay: true}
+		entry := entryOf(now, batchOf(take(key, cost)), policy.NewSet(set))
+		header.SetFormat(entry, format)
+		r.add(entry)
+		results, _ := decodeReply(r.last.Replies[0])
+		testutil.Equal(r.t, fmt.Sprint("take ", revision, " is allowed"), results[0].Allowed(&set), isAllowed)
+		r.addSnapshot()
+	}
+	for _, key := range []string{"before", "after"} {
+		step(12, 1, key, 60, true)
+		step(12, 12, key, 60, false)
+	}
+	now += 2 * day
+	step(12, 12, "before", 99, false)
+	step(13, 12, "before", 99, false)
+	step(13, 12, "after", 99, true)
+
+	step(13, 14, "after", 1, false)
+	now += 2 * day
+	step(13, 14, "after", 99, true) // it warns again
 }
 
 // recordTurns has a pause, a queue with free turns, denials with request ids, and a sliding window with more than 128 takes.

@@ -16,7 +16,7 @@ import (
 // which shares no code with this package. The machine is sometimes restarted.
 func TestTheOracleAgrees(t *testing.T) {
 	seed := testutil.Seed(t)
-	for round := range testutil.SoakRounds(35, 140) {
+	for round := range testutil.SoakRounds(40, 160) {
 		log := newLogMaker(seed+round, []int{2, 10, 300}[round%3])
 		log.large = round%4 == 3
 		model := oracle.NewShard(testShard)
@@ -26,7 +26,8 @@ func TestTheOracleAgrees(t *testing.T) {
 			{4, 4}, {4, 4}, {4, 4}, {4, 4}, {3, 4}, {2, 4}, {1, 4}, {2, 3}, {3, 3}, {2, 2}, {1, 1}, {5, 5}, {4, 5}, {2, 5},
 			{6, 6}, {6, 6}, {6, 6}, {5, 6}, {2, 6}, {8, 8}, {8, 8}, {8, 8}, {8, 8}, {7, 8}, {2, 8},
 			{9, 9}, {9, 9}, {9, 9}, {9, 9}, {8, 9}, {11, 11}, {11, 12}, {12, 12}, {12, 12}, {12, 12},
-		}[round%35]
+			{12, 13}, {5, 13}, {13, 13}, {13, 13}, {13, 13},
+		}[round%40]
 		log.noAccounts = true
 		entry := ownAllSlots(formats[0])
 		for format := formats[0]; r.index < 1000; entry = log.entry() {

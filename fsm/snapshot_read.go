@@ -80,7 +80,7 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 	switch typ {
 	case recMeta:
 		return readMeta(r, &st.store.Facts)
-	case recLegacySet, recFormat3Set, recSet, recFormat5Set, recFormat6Set:
+	case recLegacySet, recFormat3Set, recSet, recFormat5Set, recFormat6Set, recFormat13Set:
 		return sr.readSet(typ, payload)
 	case recParkedCursor:
 		st.store.Cursors[store.Parked] = uint64(r.Number(0, 1<<table.HashBits-1))

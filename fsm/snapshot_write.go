@@ -53,7 +53,7 @@ import (
 //
 // From format 5 on:
 //
-//	20 sets, like type 12, with the rules of format 5. Type 23 has those of format 6
+//	20 sets, like type 12, with the rules of format 5. Types 23 and 24 have those of formats 6 and 13
 //	21 the secrets, if there are any, of 16 bytes each: the shard's own, and then those of restored backups
 //	22 the sessions that forks have closed: one of [retries.Closed.Pieces] per record
 const (
@@ -80,6 +80,7 @@ const (
 	recSecrets        = 21
 	recClosed         = 22
 	recFormat6Set     = 23
+	recFormat13Set    = 24
 
 	flushRecordAt = 32 << 10 // size at which a multi-item record is flushed
 )
@@ -175,6 +176,7 @@ var setRecords = [...]uint8{
 	formats.SharedSets:  recSet,
 	formats.Postings:    recFormat5Set,
 	formats.Turns:       recFormat6Set,
+	formats.FullMonths:  recFormat13Set,
 }
 
 func (c *Capture) writeFormat4(w *snapshot.Writer) error {

@@ -10,8 +10,11 @@ import (
 //
 //   - If a permanent plan moves the day to today, a new period begins with its whole allowance. From format 12
 //     on, that also goes for the three days before today.
-//   - After any other move, earlier tokens count until their own window would have ended, and no longer.
+//   - After any other move, earlier tokens count until their own window would have ended, and no longer. From format
+//     13 on, they also stop counting when the next window begins.
 //   - A debt stays one.
+
+const fullMonthsFormat = 13
 
 // cutWindow is a window that a move has cut short. Its times are times of day.
 type cutWindow struct {
@@ -105,11 +108,17 @@ func (v *level) cutWindowOf(wall int64, at instant) *cutWindow {
 	return nil
 }
 
-// turnMoved is [Limit.turn] for a level with such windows. Their tokens count in each window that begins before their end.
+// turnMoved is [Limit.turn] for a level with such windows. Before format 13, their tokens count in each window that
+// begins before their end.
 func (l *Limit) turnMoved(v *level, from uint64, at instant, leased int64) {
 	last, start := v.start, l.windowOf(at.wall)
 	l.endCuts(v, start)
-	if l.turn(v, from, at, leased); v.start != last {
+	l.turn(v, from, at, leased)
+	switch {
+	case v.start == last:
+	case l.renews:
+		v.cuts = nil
+	default:
 		l.use(v, v.earlierTokens())
 	}
 	if l.endCuts(v, at.wall); v.earlierTokens() == 0 && v.movedAt() <= start {

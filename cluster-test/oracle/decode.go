@@ -152,8 +152,12 @@ func readBatches(r *codec.Reader, cache map[string]*LimitSet, format byte) (batc
 				return nil
 			}
 			s := newSet(&info, 1)
-			s.later = map[byte]*LimitSet{3: newSet(&info, 3), 4: newSet(&info, 4), 5: newSet(&info, 5), 6: newSet(&info, 6)}
-			s.later[3].later, s.later[4].later, s.later[5].later, cache[encoded] = s.later, s.later, s.later, s
+			s.later = map[byte]*LimitSet{}
+			for _, since := range []byte{3, 4, 5, 6, fullMonthsFormat} {
+				s.later[since] = newSet(&info, since)
+				s.later[since].later = s.later
+			}
+			cache[encoded] = s
 		}
 		table[i] = cache[encoded].inFormat(format)
 	}
@@ -198,8 +202,11 @@ func newOp(in *wire.Op, sets []*LimitSet, caller uint64) Op {
 	return op
 }
 
-// inFormat returns s with the rules of a format. Format 6 is the last that changed them.
+// inFormat returns s with the rules of a format. Formats 7 to 12 have those of format 6.
 func (s *LimitSet) inFormat(format byte) *LimitSet {
+	if format >= fullMonthsFormat {
+		return cmp.Or(s.later[fullMonthsFormat], s)
+	}
 	return cmp.Or(s.later[min(format, 6)], s)
 }
 
@@ -221,6 +228,7 @@ func newSet(info *wire.LimitSet, format byte) *LimitSet {
 			l.zone, l.keep = info.Zone, in.Keep
 			if l.Per == 0 {
 				l.startsOn, l.movable = int(in.StartsOn), format >= 5
+				l.renews = format >= fullMonthsFormat
 				l.ofPlan = info.HasPlansDay && i < len(info.Limits)-info.PoolLimits
 			}
 		}

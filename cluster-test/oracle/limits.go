@@ -61,6 +61,7 @@ type Limit struct {
 	ledger    bool  // it has those of format 4 or later
 	movable   bool  // it is monthly, and has those of format 5
 	long      bool  // it has those of format 6
+	renews    bool  // it is monthly, and has those of format 13
 	ofPlan    bool  // a permanent plan has set startsOn
 
 	bigRate, bigPer *big.Int

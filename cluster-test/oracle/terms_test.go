@@ -24,7 +24,7 @@ func TestTheCatalogHasTheOraclesTermsAfterRandomEdits(t *testing.T) {
 	for round := range testutil.SoakRounds(60, 1000) {
 		rng := rand.New(rand.NewPCG(seed, round))
 		machine, model := catalogfsm.New(), NewCatalog()
-		format := pick[uint8](rng, termsFormat, repeatsFormat)
+		format := pick[uint8](rng, termsFormat, repeatsFormat, fullMonthsFormat)
 		commands := []catalogfsm.Command{
 			{Init: &catalogfsm.Init{
 				ClusterID: "c", SlotMap: api.EvenSlotMap(1), Format: format, Secret: make([]byte, 16),

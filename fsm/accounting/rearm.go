@@ -9,7 +9,7 @@ import (
 // A threshold that has warned can warn again before its window ends:
 //
 //   - after a reset;
-//   - after a plan has begun a new period;
+//   - after a plan has begun a new period or, from format 13 on, after a moved billing day has come;
 //   - after a top-up or a larger limit has taken the share below it. The ledger remembers the total of each warning, and
 //     an operation compares that with its bucket before it charges anything, because a charge may undo the fall.
 //
@@ -25,6 +25,10 @@ func (bk *Accounts) rearm(b *bucket.Bucket) {
 		w := &b.Set.Warnings[n]
 		if b.Edit != bucket.Unedited && bk.beginsPeriod(b, w.Limit) {
 			bk.ledger.ForgetWarnings(keyOfBucket(b), func(id ledger.Warning) bool { return id.Limit == b.Set.Names[w.Limit] })
+		}
+		if b.Levels[w.Limit].HasMoves() && formats.FullMonths.In(bk.store.Format) {
+			untilNextMonth := ledger.QuietAfter(&b.Set.Limits[w.Limit], b.At, 0)
+			bk.ledger.ShortenWarnings(ledgerKeyOf(b, w), b.Set.Names[w.Limit], untilNextMonth)
 		}
 		if !b.Set.HidesPlan { // its limits are the policy's, and the return of the key's plan must not look like growth
 			bk.rearmIfGrown(b, w)

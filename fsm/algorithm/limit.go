@@ -30,6 +30,7 @@ type Limit struct {
 	IsOfPlan  bool           // see [wire.LimitSet.HasPlansDay]
 
 	isMovable  bool            // see moves.go
+	startsFull bool            // since format 13; see [Limit.advanceMoved]
 	isLong     bool            // a sliding window, since format 6; see long_window.go
 	exactWaits bool            // since format 4; see [Limit.makeRoom]
 	known      calendar.Window // see [Limit.Prepare]
@@ -48,6 +49,7 @@ func New(from wire.Limit, zone *calendar.Zone, format uint8) Limit {
 		if l.Per == 0 {
 			l.LateDays = max(0, int64(from.StartsOn)-1)
 			l.isMovable = formats.BillingDays.In(format)
+			l.startsFull = formats.FullMonths.In(format)
 		}
 		l.Zone = zone.ForWindows(l.Calendar())
 	case l.Algorithm == wire.SlidingWindow && l.Legacy:

@@ -7,8 +7,9 @@ import (
 	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
-// An edit can move the day on which a monthly window starts. The tokens that a key has used by then go on counting until their
-// own window would have ended, in whichever windows that takes. If a plan begins a new period, they no longer count.
+// An edit can move the day on which a monthly window starts. The tokens that a key has used by then count until their
+// own window would have ended or, from format 13 on, until the next window begins if that is sooner. If a plan begins a
+// new period, they no longer count.
 
 // move is what a level remembers of a window that such an edit has cut short. The zero value is none.
 type move struct {
@@ -16,7 +17,7 @@ type move struct {
 
 	// These are times of day.
 	from, at int64 // between which its tokens were charged
-	until    int64 // when they stop counting
+	until    int64 // when their own window would have ended
 }
 
 // moves has the latest move first. Copies of a level share it, so it is replaced instead of changed.
@@ -104,6 +105,9 @@ func (l *Limit) advanceMoved(v *Level, from uint64, at Moment, leasedTokens int6
 	l.release(v, start)
 	l.advanceFixed(v, from, at, leasedTokens)
 	if v.WindowStart != last {
+		if l.startsFull { // releasing the tokens instead would cancel a debt, which the new window must pay
+			v.moves = nil
+		}
 		l.debit(v, v.moves.tokens())
 	}
 	l.release(v, at.Wall)

@@ -152,6 +152,10 @@ func (p *Policy) addStack(r *reading, key string, stack *override) {
 			r.traits.addIf(layer.expires != 0 && !layer.isSubscription, provisional)
 		case r.beneath == (terms{}):
 			r.beneath = layer.terms
+			hasPlansDay := r.day() == layer.assignment().StartsOn
+			if hasPlansDay && formats.DaysBeneathTrials.In(p.format) {
+				r.traits &^= provisional
+			}
 		}
 		r.traits.addIf(p.names(layer, key), named)
 	}

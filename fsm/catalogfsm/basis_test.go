@@ -34,6 +34,26 @@ func TestOnlyThePlansDayCanBeginANewPeriod(t *testing.T) {
 	testutil.Equal(t, "a boost's day counts as the plan's", moved.LimitsFor("k").HasPlansDay, false)
 }
 
+func TestATrialHasItsPlansDayFromFormat13On(t *testing.T) {
+	l := newOldLog(t, 0)
+	l.apply(Command{SetFormat: &SetFormat{Format: 12, Secret: make([]byte, 16)}})
+	for _, o := range []api.Override{
+		{Key: "same", Plan: "pro", StartsOn: 17}, {Key: "same", Plan: "big", TTL: anHour},
+		{Key: "own", Plan: "pro", StartsOn: 17}, {Key: "own", Plan: "big", TTL: anHour, StartsOn: 5},
+		{Key: "none", Plan: "pro"}, {Key: "none", Plan: "big", TTL: anHour},
+		{Key: "alone", Plan: "big", TTL: anHour, StartsOn: 5},
+	} {
+		l.apply(Command{PutOverride: &PutOverride{Policy: "p", Override: o}})
+	}
+	hasPlansDay := func(key string) bool { return l.m.View().Policy("p").LimitsFor(key).HasPlansDay }
+	testutil.Equal(t, "in format 12, a trial has the plan's day", hasPlansDay("same"), false)
+
+	l.apply(Command{SetFormat: &SetFormat{Format: 13, Secret: make([]byte, 16)}})
+	for _, key := range []string{"same", "own", "none", "alone"} {
+		testutil.Equal(t, "the trial of "+key+" has the plan's day", hasPlansDay(key), key == "same")
+	}
+}
+
 func TestRenewalGoesByTheDayOfAContractDuringATrial(t *testing.T) {
 	contract := api.Override{Limits: []api.Limit{{Name: "m", StartsOn: 9}}}
 	p := subscriber(t, api.Override{Plan: "big", TTL: anHour}, contract)

@@ -26,7 +26,7 @@ const Size = 16
 // Newest is the latest format that this build knows for entries, snapshots and messages between nodes. The
 // build also reads all older formats. docs/decisions/0021-formats.md says how to add one. Only tests change
 // this variable.
-var Newest uint8 = 12
+var Newest uint8 = 13
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 

@@ -81,6 +81,18 @@ func (l *Ledger) ForgetWarnings(k Key, matches func(Warning) bool) {
 	}
 }
 
+// ShortenWarnings replaces the quiet period of a key's warnings for a monthly limit with q, if that ends sooner.
+func (l *Ledger) ShortenWarnings(k Key, limit string, q Quiet) {
+	outlasts := func(lab *label, _ table.Record) bool { return lab.name == limit && lab.per == 0 && lab.End > q.End }
+	for {
+		r := l.find(&l.latest, &k, kindWarning, outlasts)
+		if r.label == nil {
+			return
+		}
+		l.SetWarned(k, r.warning(), r.values[warnedTotal], 0, q)
+	}
+}
+
 // HasWarned is like [Ledger.IsQuiet], but a warning may be repeated once the total has grown, as in format 4. So HasWarned
 // remembers a total that has shrunk.
 func (l *Ledger) HasWarned(k Key, w Warning, total int64, now algorithm.Moment) bool {

@@ -161,7 +161,7 @@ type LimitSet struct {
 	Action     Action  // of the key's override
 	Meters     []Meter // nil unless they differ from OwnMeters; see AllMeters
 
-	// HasPlansDay says that a plan which is no trial has chosen the day on which the months start. If it moves that
+	// HasPlansDay says that a plan, rather than a trial, has chosen the day on which the months start. If it moves that
 	// to today, or from format 12 on to one of the last three days, a new period begins with its whole allowance. It
 	// needs format 5, and is not in replies.
 	HasPlansDay bool `json:",omitempty"`

@@ -1,12 +1,15 @@
 package invariants
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // goTo moves the clock to noon of a day in 2026.
@@ -91,16 +94,48 @@ func TestAMoveOfTheBillingDay(t *testing.T) {
 			a.goTo(time.February, 1)
 			a.wantLeft(4300)
 		},
-		"to a later day doesn't end them early": func(a account) {
-			move(a, "plan", "pro", "starts_on", 17)
+		"to a later day ends them on that day": func(a account) {
+			receipt := move(a, "plan", "pro", "starts_on", 17)
 			a.take(700)
 			a.wantWaitUntil(301, time.January, 17)
-			a.wantWaitUntil(1001, time.February, 1)
+			a.wantWaitUntil(5000, time.January, 17)
 			a.goTo(time.January, 17)
 			a.take(900)
-			a.wantLeft(100)
+			a.refund("receipt", receipt)
+			a.wantLeft(4100)
 			a.goTo(time.February, 1)
 			a.wantLeft(4100)
+		},
+		"to a later day, and back before that day, gives no second allowance": func(a account) {
+			move(a, "plan", "pro", "starts_on", 11)
+			a.advance(time.Second)
+			a.override("plan", "pro", "starts_on", 1)
+			a.wantWaitUntil(1001, time.February, 1)
+		},
+		"to a later day leaves a debt to the month that begins then": func(a account) {
+			move(a, "plan", "pro", "starts_on", 17)
+			a.commit(a.reserve(10), 1300)
+			a.goTo(time.January, 17)
+			a.wantLeft(4700)
+		},
+		"to a later day leaves a take that waits to the month that begins then": func(a account) {
+			move(a, "plan", "pro", "starts_on", 11)
+			a.advance(12*time.Hour - time.Minute)
+			a.take(3000, "max_wait_ms", 120_000)
+			a.advance(2 * time.Minute)
+			a.wantLeft(2000)
+		},
+		"to a later day keeps a late commit out of the month that begins then": func(a account) {
+			a.withPlans()
+			a.override("plan", "pro")
+			a.goTo(time.January, 10)
+			a.advance(12*time.Hour - time.Minute)
+			id := a.reserve(10)
+			a.advance(time.Second)
+			a.override("plan", "pro", "starts_on", 11)
+			a.advance(2 * time.Minute)
+			a.commit(id, 4000)
+			a.wantLeft(5000)
 		},
 		"leaves a refund with the tokens of its own window": func(a account) {
 			receipt := move(a, "plan", "pro", "starts_on", 5)
@@ -134,10 +169,12 @@ func TestAMoveOfTheBillingDay(t *testing.T) {
 			a.goTo(time.February, 4)
 			a.wantLeft(4000 + 3*200)
 		},
-		"and two more let no refund of a later window reach them": func(a account) {
+		"and two more let no refund of an ended window reach a later one": func(a account) {
 			move(a, "plan", "pro", "starts_on", 17)
 			receipt := a.take(700)
 			a.goTo(time.January, 18)
+			a.take(4000)
+			a.advance(time.Second)
 			a.override("plan", "pro", "starts_on", 20)
 			a.advance(time.Second)
 			a.override("plan", "pro", "starts_on", 21)
@@ -261,6 +298,81 @@ func TestAMoveOfTheBillingDay(t *testing.T) {
 			a.wantLeft(5000)
 		},
 	}.run(t)
+}
+
+// Each case wants one result in format 12, and another in the newest format.
+func TestAPaidMonthStartsFullOnceTheClusterIsFinalized(t *testing.T) {
+	// overage uses some tokens of the current month, and returns how many of them are billed.
+	overage := func(a account, tokens int64) int64 {
+		a.take(tokens)
+		rows := a.rows()
+		return rows[len(rows)-1].overage
+	}
+	for name, c := range map[string]struct {
+		run  func(a account) int64
+		want [2]int64
+	}{
+		"the overage after a trial that ends on the billing day": {func(a account) int64 {
+			a.override("plan", "free")
+			a.goTo(time.January, 10)
+			a.take(1000)
+			a.override("plan", "metered", "starts_on", 24)
+			a.goTo(time.January, 24)
+			return overage(a, 10_000)
+		}, [2]int64{1000, 0}},
+		"the overage after a move a week ahead": {func(a account) int64 {
+			a.override("plan", "metered", "starts_on", 17)
+			a.goTo(time.January, 25)
+			a.take(10_000)
+			a.override("plan", "metered", "starts_on", 1)
+			a.goTo(time.February, 1)
+			return overage(a, 8000)
+		}, [2]int64{8000, 0}},
+		"the tokens left after a new billing day beneath a trial": {func(a account) int64 {
+			a.override("plan", "starter", "starts_on", 20)
+			a.goTo(time.January, 10)
+			a.take(2000)
+			a.override("plan", "metered", "ttl", "2d")
+			a.override("plan", "starter", "starts_on", 10)
+			a.advance(5 * day)
+			return a.left()
+		}, [2]int64{0, 2000}},
+		"the tokens left after a trial with its own billing day": {func(a account) int64 {
+			a.override("plan", "starter", "starts_on", 20)
+			a.goTo(time.January, 10)
+			a.take(2000)
+			a.override("plan", "metered", "ttl", "2d", "starts_on", 10)
+			a.advance(5 * day)
+			return a.left()
+		}, [2]int64{0, 0}},
+	} {
+		for i, format := range []uint8{formats.FullMonths.Since() - 1, header.Newest} {
+			t.Run(fmt.Sprint(name, ", format ", format), func(t *testing.T) {
+				a := newStore(t, format).account("p", "{acme}ann")
+				a.putPolicy(limits(bill(1000, "per", "month")), "plans", object{
+					"free":    []object{},
+					"starter": []object{{"name": "bill", "rate": 2000}},
+					"metered": []object{{"name": "bill", "rate": 10_000, "overage": true}},
+				})
+				testutil.Equal(t, name, c.run(a), c.want[i])
+			})
+		}
+	}
+}
+
+func TestAMoveFromBeforeTheUpgradeEndsOnTheNextBillingDay(t *testing.T) {
+	a := newStore(t, formats.FullMonths.Since()-1).account("p", "{acme}ann")
+	a.withPlans()
+	a.override("plan", "pro")
+	a.goTo(time.January, 10)
+	a.take(5000)
+	a.override("plan", "pro", "starts_on", 17)
+	a.wantWaitUntil(1, time.February, 1)
+
+	a.change(catalogfsm.Command{SetFormat: &catalogfsm.SetFormat{Format: header.Newest, Secret: make([]byte, 16)}})
+	a.wantWaitUntil(1, time.January, 17)
+	a.goTo(time.January, 17)
+	a.wantLeft(5000)
 }
 
 func TestAnExportThatBeginsWhereTheLastHasEndedGetsEachRowOnce(t *testing.T) {

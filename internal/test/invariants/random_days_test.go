@@ -13,8 +13,8 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-// A key has the allowance of its plan, less the tokens whose own month has not ended. No move of its billing day gives it
-// more or less, except that of a permanent plan to today or one of the last three days.
+// A key has the allowance of its plan, less the tokens since its last billing day whose own month has not ended. No
+// move of that day gives it more or less, except that of a permanent plan to today or one of the last three days.
 func TestAKeyGetsItsAllowanceThroughMovesOfItsBillingDay(t *testing.T) {
 	first := testutil.Seed(t)
 	for seed := first; seed < first+3**seeds; seed++ {
@@ -29,6 +29,8 @@ type subscription struct {
 	plan string
 	day  int
 	ends time.Time // only for a trial
+
+	hasTrialsDay bool // the day differs from the permanent plan's; only [subscriber.current] sets it
 }
 
 // month is the part of a window between two moves. A key may come back to the window, and then gets another row.
@@ -121,7 +123,11 @@ func (s *subscriber) note(format string, args ...any) {
 	s.story = append(s.story, s.now.Format("Jan 2 15:04:05 ")+fmt.Sprintf(format, args...))
 }
 
-func (s *subscriber) current() subscription { return cmp.Or(s.trial, s.permanent) }
+func (s *subscriber) current() subscription {
+	c := cmp.Or(s.trial, s.permanent)
+	c.hasTrialsDay = c.day != s.permanent.day
+	return c
+}
 
 // room returns what is left of the allowance.
 func (s *subscriber) room() int64 {
@@ -161,9 +167,9 @@ func (s *subscriber) follow(old subscription) {
 		return
 	}
 	hasBegun := func(m *month) bool { return m.included > 0 && m.end.Day() == now.day }
-	returns := !old.ends.IsZero() && slices.ContainsFunc(s.months, hasBegun)
+	returns := old.hasTrialsDay && slices.ContainsFunc(s.months, hasBegun)
 	isRecent := slices.ContainsFunc([]int{0, 1, 2, 3}, func(late int) bool { return s.daysAgo(late) == now.day })
-	if now.ends.IsZero() && isRecent && !returns {
+	if !now.hasTrialsDay && isRecent && !returns {
 		s.months = nil
 	}
 	s.beginMonth()
@@ -180,10 +186,11 @@ func (s *subscriber) pass(d time.Duration) {
 	s.advance(d)
 	hasEnded := func(m *month) bool { return !m.end.After(s.now) }
 	if len(s.months) == 0 || hasEnded(s.months[len(s.months)-1]) {
+		s.months = nil
 		s.beginMonth()
 	}
 	s.months = slices.DeleteFunc(s.months, hasEnded)
-	if old := s.trial; old.ends.Equal(s.now) {
+	if old := s.current(); old.ends.Equal(s.now) {
 		s.note("the trial ends")
 		s.trial = subscription{}
 		s.follow(old)

@@ -214,21 +214,21 @@ func TestWarningsFollowTheBillingDay(t *testing.T) {
 			a.warnedOnFree()
 			a.override("plan", "free", "starts_on", 17)
 			a.take(1)
-			a.goTo(time.January, 18)
+			a.goTo(time.January, 16)
 			a.take(1)
 			a.wantWarnings()
-			a.goTo(time.February, 1)
-			a.take(799)
+			a.goTo(time.January, 17)
+			a.take(800)
 			a.wantWarnings("80%: 800/1000")
 		},
-		"a new window repeats none for tokens that still count": func(a account) {
+		"the month after a contract's move has its own": func(a account) {
 			a.warnedOnFree()
 			a.override("limits", []object{bill(500, "per", "month", "starts_on", 17)})
 			a.deny(1)
 			a.wantWarnings("100%: 800/500")
 			a.goTo(time.January, 18)
-			a.deny(1)
-			a.wantWarnings()
+			a.take(500)
+			a.wantWarnings("80%: 500/500", "100%: 500/500")
 		},
 		"one that earlier tokens have caused ends with them": func(a account) {
 			a.warnedOnFree()

@@ -220,6 +220,15 @@ const (
 	LateBillingDays Rule = 12
 )
 
+// Format 13, released with 0.19.0.
+const (
+	// FullMonths: tokens from before a move of the billing day stop counting on the key's next billing day, and
+	// the thresholds that they have reached can warn again.
+	FullMonths Rule = 13
+	// DaysBeneathTrials: a plan's new billing day also begins a period while a trial covers the plan.
+	DaysBeneathTrials Rule = 13
+)
+
 // In reports whether a format has the rule.
 func (r Rule) In(format uint8) bool { return format >= uint8(r) }
 
@@ -230,6 +239,8 @@ func (r Rule) Since() uint8 { return uint8(r) }
 // rules of its set until it is next used.
 func OfSets(format uint8) uint8 {
 	switch {
+	case FullMonths.In(format):
+		return FullMonths.Since()
 	case Turns.In(format):
 		return Turns.Since()
 	case Postings.In(format):
