@@ -63,8 +63,11 @@ func diffCatalogs(l *catalogLog, playOld func(catalogscript.Script) []catalogscr
 		}
 	}
 
-	// Format 12 changes the meaning of a deny on a tag, so a log that has one is upgraded only to format 11.
 	format := header.Newest
+	if l.IntN(2) == 0 { // without the excuse for format 13
+		format = formats.DaysBeneathTrials.Since() - 1
+	}
+	// Format 12 changes the meaning of a deny on a tag, so a log that has one is upgraded only to format 11.
 	if strings.Contains(describeEntries(l.entries), `"key":"{acme}*","action":"deny"`) {
 		format = formats.TagDenies.Since() - 1
 	}
@@ -80,12 +83,16 @@ func diffCatalogs(l *catalogLog, playOld func(catalogscript.Script) []catalogscr
 	})
 	restored.add(catalogfsm.Command{FinishRestore: &catalogfsm.FinishRestore{ID: restoreID}})
 
+	excuseUpgrade := excuseFormat11
+	if formats.DaysBeneathTrials.In(format) {
+		excuseUpgrade = excuseFormat13
+	}
 	for how, upgraded := range map[string]*catalogLog{"finalization": finalized, "a restore": restored} {
 		last := len(upgraded.entries) - 1
 		upgraded.entries = append(upgraded.entries, l.entries[edits:]...)
 		for i, got := range mustPlay(upgraded)[last:] {
 			testutil.Equal(l.t, "the problem after "+how, got.Rejection, "")
-			if diff := past.diffSets(edits-1+i, got, excuseFormat11); diff != "" {
+			if diff := past.diffSets(edits-1+i, got, excuseUpgrade); diff != "" {
 				return fmt.Sprintf("with %s after entry %d, and after entry %d, %s", how, edits-1, edits-1+i, diff)
 			}
 		}
@@ -109,6 +116,11 @@ func excuseFormat11(key string, got, want *wire.LimitSet) {
 	if key == "{acme}" && got.IsNamed { // the pattern {acme}* now names it too
 		want.IsNamed = true
 	}
+}
+
+func excuseFormat13(key string, got, want *wire.LimitSet) {
+	excuseFormat11(key, got, want)
+	want.HasPlansDay = want.HasPlansDay || got.HasPlansDay // a trial may now have its plan's day
 }
 
 // An excuse removes the intended differences between two sets of a key.
