@@ -3,146 +3,68 @@
 package sdk
 
 import (
-	"bytes"
-	"cmp"
 	"fmt"
-	"io"
-	"maps"
 	"math/rand/v2"
-	"net/http"
-	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-// syncServer runs sync for each request, with the store's time of day. Its two clients stand for two servers.
-const syncServer = `import { createServer } from "node:http";
-import { Client } from "rlstore";
-import { sync } from "./sync.mjs";
-const [storeUrl, billingUrl, port] = process.argv.slice(2);
-const clients = [0, 1].map(() => new Client({ endpoints: [storeUrl], timeoutMs: 60_000 }));
-const billing = {
-  async subscription() {
-    const s = await (await fetch(billingUrl)).json();
-    return s && { ...s, periodEnd: new Date(s.periodEnd) };
-  },
-};
-createServer(async ({ url }, response) => {
-  const [, server, customer, now] = url.split("/");
-  Date.now = () => Number(now);
-  response.end(await sync(clients[server], billing, customer).then(() => "done", String));
-}).listen(port, "127.0.0.1");
-`
-
-// Repeating sync for an unchanged subscription, at any time, changes nothing, so support's boosts, trials and bans
-// survive it. Events come twice, late and concurrently, and each must leave the customer with the current subscription.
-func TestRepeatingTheBillingSyncChangesNothing(t *testing.T) {
-	needNodePackage(t)
-	testutil.DependOn(t, exampleDir)
+// Events come twice, late and concurrently, and each must leave the customer with the current subscription. Both
+// handlers get the same histories, in which two laws hold:
+//
+//   - Repeating sync for an unchanged subscription changes nothing, except to schedule a change that has come near
+//     enough. So support's boosts, trials and bans survive it.
+//   - A month that begins on a billing day has its whole allowance, whatever came before it. These keys have no debt.
+func TestRepeatingTheBillingSyncChangesNothingAndEachMonthStartsFull(t *testing.T) {
 	seed := testutil.Seed(t)
-	page := &guide{t: t, page: testutil.ReadFile(t, "../docs/sell-an-api.md")}
-	for name, c := range map[string]struct {
-		code, yaml string
-		policies   []string // those with plans; the first has the monthly quota
-	}{
-		"the guide": {
-			page.blocks("js", "// sync.mjs"), page.blocks("yaml", "# saas.yaml"), []string{"per-customer", "per-key"},
-		},
-		"the example": {
-			testutil.ReadFile(t, exampleDir+"sync.mjs"), testutil.ReadFile(t, exampleDir+"policies.yaml"),
-			[]string{"org"},
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			r := startSyncRig(t, c.code, c.yaml, c.policies)
-			for round := range testutil.SoakRounds(10, 100) {
-				h := &billingHistory{syncRig: r, Rand: rand.New(rand.NewPCG(seed, round)), customer: fmt.Sprint("c", round)}
+	for batch := range testutil.SoakRounds(1, 10) { // each has a new store, because a history takes years
+		forEachHandler(t, func(t *testing.T, r *syncRig) {
+			for i := range uint64(10) {
+				round := 10*batch + i
+				random := rand.New(rand.NewPCG(seed, round))
+				h := &billingHistory{subscriber: r.signUp(t, fmt.Sprint("c", round)), Rand: random}
 				h.run()
 			}
 		})
 	}
 }
 
-// syncRig has a store with a test clock, a mock billing service, and a Node.js process that runs sync.
-type syncRig struct {
-	t        *testing.T
-	store    *rltest.Store
-	client   *client.Client
-	billing  billingService
-	policies []string
-	url      string
-
-	deniedPermits atomic.Int64
-}
-
-func startSyncRig(t *testing.T, code, yaml string, policies []string) *syncRig {
-	r := &syncRig{t: t, store: rltest.New(t, yaml), policies: policies}
-	r.client = r.store.Client()
-	store, billing := httptest.NewServer(http.HandlerFunc(r.serveStore)), httptest.NewServer(&r.billing)
-	t.Cleanup(store.Close)
-	t.Cleanup(billing.Close)
-
-	g := &guide{t: t, dir: t.TempDir()}
-	sdk, err := filepath.Abs("node")
-	testutil.Must(t, err)
-	testutil.Must(t, os.Mkdir(filepath.Join(g.dir, "node_modules"), 0o700))
-	testutil.Must(t, os.Symlink(sdk, filepath.Join(g.dir, "node_modules/rlstore")))
-	g.write("sync.mjs", code)
-	r.url = g.serve("node", g.write("server.mjs", syncServer), store.URL, billing.URL)
-	return r
-}
-
-func (r *syncRig) serveStore(w http.ResponseWriter, req *http.Request) {
-	response := httptest.NewRecorder()
-	r.store.ServeHTTP(response, req)
-	if req.URL.Path == "/v1/permits" && bytes.Contains(response.Body.Bytes(), []byte(`"allowed":false`)) {
-		r.deniedPermits.Add(1)
-	}
-	maps.Copy(w.Header(), response.Header())
-	w.WriteHeader(response.Code)
-	w.Write(response.Body.Bytes())
-}
-
 // billingHistory is the life of one customer.
 type billingHistory struct {
-	*syncRig
+	*subscriber
 	*rand.Rand
-	customer string
 
-	subscription
-	synced subscription // as of the last sync
-	story  []string
+	subscription                // the one that counts
+	older, newer []subscription // which have ended or never started
+
+	synced      subscription // as of the last sync
+	isScheduled bool         // its next change was near enough then
+	isUnused    bool         // the customer has used nothing since a month began
+	story       []string
 }
 
 func (h *billingHistory) run() {
 	defer func() {
 		if h.t.Failed() {
-			h.t.Fatalf("the history of %s:\n%s", h.customer, strings.Join(h.story, "\n"))
+			h.t.Fatalf("the history of %s:\n%s", h.tag, strings.Join(h.story, "\n"))
 		}
 	}()
-	h.billing.publish(h.subscription)
-	for _, policy := range h.policies {
-		testutil.Must(h.t, h.client.SetTagPlan(h.t.Context(), policy, h.customer, "free", 0))
-	}
 	steps := []func(){
 		h.changeSubscription, h.changeSubscription, h.passTime, h.passTime, h.passTime, h.getSupport, h.getSupport,
-		h.useQuota, h.deliverEvent, h.deliverEvent, h.deliverEvent, h.deliverEvent, h.deliverEvent,
+		h.useQuota, h.useQuota, h.checkOutAgain,
+		h.deliverEvent, h.deliverEvent, h.deliverEvent, h.deliverEvent, h.deliverEvent,
 	}
 	for i := 0; i < 100 && !h.t.Failed(); i++ {
 		if i%40 == 10 {
 			h.overlapEvents()
 		}
 		oneOf(h, steps...)()
+		h.checkFullMonth()
 	}
 }
 
@@ -153,27 +75,55 @@ func (h *billingHistory) note(format string, args ...any) {
 }
 
 func (h *billingHistory) publish() {
-	h.note("the subscription is %s on %s until %s, then %q", h.Status, h.Plan, h.PeriodEnd.Format(time.DateTime),
-		h.NextPlan)
-	h.billing.publish(h.subscription)
+	h.note("the subscription is %s on %s until %s, then %q at %s by %s", h.status, h.plan,
+		h.periodEnd.Format(time.DateTime), h.next.plan, h.next.at.Format(time.DateTime), h.next.via)
+	all := slices.Concat(h.older, []subscription{h.subscription}, h.newer)
+	h.stripe.publish(stripeAccount{h.stripeID, all, h.IntN(4) == 0})
 }
 
-const aDay = 24 * time.Hour
+const (
+	aDay    = 24 * time.Hour
+	horizon = 365 * aDay // how far ahead the handlers schedule a change
+)
 
 func (h *billingHistory) changeSubscription() {
-	other := map[string]string{"starter": "pro", "pro": "starter"}[h.Plan]
-	switch choice := h.IntN(6); {
+	other := map[string]string{"starter": "pro", "pro": "starter"}[h.plan]
+	switch choice := h.IntN(7); {
 	case h.isUnpaid():
-		h.Status = oneOf(h, "active", "active", "canceled")
+		h.status = oneOf(h, "active", "active", "canceled")
 	case !h.isLive():
-		h.subscription = newSubscription(oneOf(h, "starter", "pro"), h.store.Now(), oneOf(h, 0, 0, 14*aDay))
+		h.subscribe()
 	case choice < 2:
-		h.Plan, h.NextPlan = other, ""
-	case choice < 5:
-		h.NextPlan = oneOf(h, other, other, "free", "")
+		h.plan, h.next = other, planChange{}
+	case choice < 6:
+		later := oneOf(h, h.periodEnd, h.monthsAfterPeriod(3), h.periodEnd.Add(9*aDay))
+		h.next = oneOf(h, planChange{other, later, viaSchedule}, planChange{other, later, viaSchedule},
+			planChange{"free", later, viaSchedule}, planChange{"free", later, viaDate},
+			planChange{"free", h.periodEnd, viaFlag}, planChange{})
 	default:
-		h.Status, h.NextPlan = "canceled", ""
+		h.status, h.next = oneOf(h, "canceled", "canceled", "paused"), planChange{}
 	}
+	h.publish()
+}
+
+func (h *billingHistory) subscribe() {
+	if h.status != "" {
+		h.older, h.newer = slices.Concat(h.older, []subscription{h.subscription}, h.newer), nil
+	}
+	trial, months := oneOf(h, 0, 14*aDay), oneOf(h, 1, 1, 1, 1, 24)
+	h.subscription = newSubscription(oneOf(h, "starter", "pro"), h.store.Now(), trial, months)
+	h.addOn = oneOf(h, "", "", "support")
+}
+
+// checkOutAgain adds a newer subscription, which must not count.
+func (h *billingHistory) checkOutAgain() {
+	if h.status == "" {
+		return
+	}
+	s := newSubscription(oneOf(h, "starter", "pro"), h.store.Now(), 0, 1)
+	s.status = oneOf(h, "canceled", "incomplete", "incomplete_expired")
+	h.note("a second subscription is %s", s.status)
+	h.newer = append(h.newer, s)
 	h.publish()
 }
 
@@ -182,28 +132,40 @@ func (h *billingHistory) passTime() {
 	upTo := func(d time.Duration) time.Duration {
 		return time.Duration(h.Int64N(int64(d/time.Second)+1)) * time.Second
 	}
-	now, midnight := h.store.Now(), h.PeriodEnd.Truncate(aDay)
-	to := oneOf(h, now.Add(upTo(2*aDay)), now.Add(upTo(9*aDay)), midnight.Add(upTo(h.PeriodEnd.Sub(midnight))),
-		h.PeriodEnd.Add(upTo(time.Hour)))
+	now, end := h.store.Now(), oneOf(h, h.periodEnd, h.periodEnd, h.next.at)
+	if end.Sub(now) > horizon { // stop shortly before or after it is near enough
+		end = end.Add(-horizon)
+	}
+	midnight := end.Truncate(aDay)
+	to := oneOf(h, now.Add(upTo(2*aDay)), now.Add(upTo(9*aDay)), midnight.Add(upTo(end.Sub(midnight))),
+		end.Add(upTo(time.Hour)))
+	day := int(max(1, h.explain(syncPolicies[0]).BillingDay))
 	h.store.Advance(max(time.Second, to.Sub(now)))
+	h.note("time has passed")
+	for months := range 2 {
+		start := billingDayIn(now, months, day)
+		h.isUnused = h.isUnused || start.After(now) && !start.After(h.store.Now())
+	}
+	if h.isScheduled && h.synced == h.subscription { // the change needs no event
+		h.checkPlans(h.states())
+	}
 	if isServiceLate := h.IntN(3) == 0; isServiceLate {
 		return
 	}
-	for (h.isLive() || h.isUnpaid()) && !h.PeriodEnd.After(h.store.Now()) {
-		h.renew(h.IntN(3) > 0)
+	for h.step(h.store.Now(), h.IntN(3) > 0) {
 		h.publish()
 	}
 }
 
 func (h *billingHistory) getSupport() {
-	policy := oneOf(h, h.policies...)
+	policy := oneOf(h, syncPolicies...)
 	raised := []api.Limit{{Name: h.explain(policy).Limits[0].Name, Rate: 200_000 + h.Int64N(1000)}}
 	ttl := api.Duration(time.Duration(1+h.IntN(20)) * aDay)
 	o := oneOf(h, api.Override{Limits: raised, TTL: ttl}, api.Override{Limits: raised},
 		api.Override{Plan: "pro", TTL: ttl}, api.Override{Action: api.ActionBan, TTL: ttl / 4})
-	o.Key = "{" + h.customer + "}*"
+	o.Key = "{" + h.tag + "}*"
 	h.note("support gives %s%s%v for %s in %s", o.Action, o.Plan, o.Limits, o.TTL, policy)
-	meetsDeny := h.synced.isUnpaid() && policy == h.policies[0] && o.Action == ""
+	meetsDeny := h.synced.isUnpaid() && policy == syncPolicies[0] && o.Action == ""
 	if isBoost := o.Limits != nil && o.TTL != 0; meetsDeny && !isBoost && !h.hasPaidTerms() {
 		meetsDeny, h.synced = false, subscription{} // the write lifts the deny until the next sync
 	}
@@ -218,14 +180,14 @@ func (h *billingHistory) getSupport() {
 // hasPaidTerms is false even for a subscriber if no sync has run since the sign-up, and support has given no contract.
 func (h *billingHistory) hasPaidTerms() bool {
 	s := h.states()[0]
-	isContract := func(extra string) bool { return strings.HasPrefix(extra, api.KindContract) }
-	return s.plan != "free" || slices.ContainsFunc(s.extras, isContract)
+	return s.plans[0] != "free" || s.hasContract()
 }
 
 func (h *billingHistory) useQuota() {
-	if left := h.explain(h.policies[0]).Limits[0].Remaining; left > 0 {
+	if left := h.explain(syncPolicies[0]).Limits[0].Remaining; left > 0 {
 		h.note("the customer uses %d tokens", left)
-		r, err := h.client.Reserve(h.t.Context(), h.policies[0], "{"+h.customer+"}", left)
+		h.isUnused = false
+		r, err := h.client.Reserve(h.t.Context(), syncPolicies[0], "{"+h.tag+"}", left)
 		testutil.Must(h.t, err)
 		if r.Allowed {
 			_, err = r.Commit(h.t.Context(), left)
@@ -234,136 +196,93 @@ func (h *billingHistory) useQuota() {
 	}
 }
 
-func (h *billingHistory) explain(policy string) api.Explanation {
-	x, err := h.client.Explain(h.t.Context(), policy, "{"+h.customer+"}", 1)
-	testutil.Must(h.t, err)
-	return x
-}
-
-// customerState is what a policy has for the customer.
-type customerState struct {
-	api.Explanation
-	revision uint64
-	plan     string
-	extras   []string // trials, contracts and boosts
-}
-
-func (h *billingHistory) states() (list []customerState) {
-	for _, policy := range h.policies {
-		doc, err := h.client.Policy(h.t.Context(), policy)
-		testutil.Must(h.t, err)
-		s := customerState{Explanation: h.explain(policy), revision: doc.Revision}
-		for layer := s.Override; layer != nil; layer = layer.Then {
-			switch layer.Kind {
-			case api.KindPlan:
-				s.plan = cmp.Or(s.plan, layer.Plan)
-			case api.KindTrial, api.KindContract, api.KindBoost:
-				s.extras = append(s.extras, fmt.Sprint(layer.Kind, layer.Plan, layer.Limits, layer.ExpiresInMS))
-			}
-		}
-		list = append(list, s)
-	}
-	return list
-}
-
-// startSync runs sync on one of two servers. The channel is closed when it has ended.
-func (h *billingHistory) startSync(server int) <-chan struct{} {
-	url, ended := fmt.Sprintf("%s/%d/%s/%d", h.url, server, h.customer, h.store.Now().UnixMilli()), make(chan struct{})
-	go func() {
-		defer close(ended)
-		// Node.js may close an idle connection at any moment.
-		response, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Get(url)
-		if err != nil {
-			h.t.Error(err)
-			return
-		}
-		defer response.Body.Close()
-		if outcome, err := io.ReadAll(response.Body); string(outcome) != "done" {
-			h.t.Errorf("sync has failed: %s, %v", outcome, err)
-		}
-	}()
-	return ended
+// noteSync notes that a sync has seen the current subscription, and reports whether it had nothing to do.
+func (h *billingHistory) noteSync() (isRepeat bool) {
+	isNear := h.isLive() && h.next.plan != "" && h.next.at.Sub(h.store.Now()) < horizon
+	isRepeat = h.synced == h.subscription && h.isScheduled == isNear
+	h.synced, h.isScheduled = h.subscription, isNear
+	return isRepeat
 }
 
 func (h *billingHistory) deliverEvent() {
 	h.note("sync")
-	before, isRepeat := h.states(), h.synced == h.subscription
-	<-h.startSync(0)
-	h.synced = h.subscription
+	before := h.states()
+	h.mustEnd(h.startSync(0))
+	if h.noteSync() {
+		h.wantRevisions(before)
+	}
 	after := h.states()
-	for i, policy := range h.policies {
-		if isRepeat {
-			testutil.Equal(h.t, "after a repeat, the revision of "+policy, after[i].revision, before[i].revision)
-		}
-		if after[i].plan == before[i].plan && !slices.Equal(after[i].extras, before[i].extras) {
+	for i, policy := range syncPolicies {
+		if after[i].plans[0] == before[i].plans[0] && !slices.Equal(after[i].extras, before[i].extras) {
 			h.t.Errorf("on the same plan, %s had %v and now has %v", policy, before[i].extras, after[i].extras)
 		}
 		testutil.Equal(h.t, "the ban in "+policy, after[i].Ban != nil, before[i].Ban != nil)
 	}
 	h.checkPlans(after)
-	h.checkNewPeriod(before[0], after[0])
+	h.noteNewPeriod(before[0], after[0])
 }
 
 // overlapEvents changes the subscription while a sync has fetched the old one, and starts another.
 func (h *billingHistory) overlapEvents() {
 	h.note("a sync stalls")
-	fetched, release := h.billing.delayNext()
+	fetched, release := h.stripe.delayNext()
 	defer release()
 	first := h.startSync(0)
 	select {
 	case <-fetched:
-	case <-first:
-		h.t.Fatal("sync hasn't fetched the subscription")
+	case outcome := <-first:
+		h.t.Fatalf("sync hasn't fetched the subscription: %s", outcome)
 	}
 	h.changeSubscription()
 	denied := h.deniedPermits.Load()
 	second := h.startSync(1)
 	testutil.Eventually(h.t, "the second sync waits or ends", func() bool {
-		select {
-		case <-second:
-			return true
-		default:
-			return h.deniedPermits.Load() > denied
-		}
+		return len(second) > 0 || h.deniedPermits.Load() > denied
 	})
 	release()
-	<-first
-	<-second
-	h.synced = h.subscription
+	h.mustEnd(first)
+	h.mustEnd(second)
+	h.noteSync()
 	h.checkPlans(h.states())
 }
 
 func (h *billingHistory) checkPlans(states []customerState) {
 	quota := states[0]
-	isSuspended := !quota.Passes && quota.Source == api.SourceOverride
-	testutil.Equal(h.t, "the customer is suspended", isSuspended, h.isUnpaid() || quota.Ban != nil)
+	testutil.Equal(h.t, "the customer is suspended", quota.isSuspended(), h.isUnpaid() || quota.Ban != nil)
 	if h.isUnpaid() {
 		return
 	}
 	for i, s := range states {
-		end := h.PeriodEnd
-		if i == 0 { // the quota renews at midnight
-			end = end.Truncate(aDay)
+		end := h.next.at
+		if midnight := end.Truncate(aDay); i == 0 && midnight.Equal(billingDayIn(end, 0, h.anchor.Day())) {
+			end = midnight // the quota renews then
 		}
-		want := h.Plan
-		if !h.isLive() {
+		want := h.plan
+		switch {
+		case !h.isLive():
 			want = "free"
-		} else if h.NextPlan != "" && !h.store.Now().Before(end) {
-			want = h.NextPlan
+		case h.isScheduled && end.After(h.store.Now()):
+			want = fmt.Sprintf("%s, then %s at %s", h.plan, h.next.plan, end.Format(time.RFC3339))
+		case h.isScheduled:
+			want = h.next.plan
 		}
-		testutil.Equal(h.t, "the plan in "+h.policies[i], s.plan, want)
+		testutil.Equal(h.t, "the plan in "+syncPolicies[i], s.schedule(), want)
 	}
-	if h.isLive() {
-		testutil.Equal(h.t, "the billing day", quota.BillingDay, int64(h.BillingDay))
+	if quota.plans[0] != "free" {
+		testutil.Equal(h.t, "the billing day", quota.BillingDay, int64(h.anchor.Day()))
 	}
 }
 
-// checkNewPeriod checks that a new subscription starts with its whole quota, even if its event is three days late.
-func (h *billingHistory) checkNewPeriod(before, after customerState) {
+// noteNewPeriod expects a new subscription to start a month, even beneath a trial or if its event is three days late.
+func (h *billingHistory) noteNewPeriod(before, after customerState) {
 	oldDay := max(1, before.BillingDay)
 	movesDay := after.BillingDay != 0 && min(28, oldDay) != min(28, after.BillingDay) // later days may share a window
 	late := h.store.Now().Sub(h.anchor.Truncate(aDay))
-	if h.Status == "active" && movesDay && late < 4*aDay && after.extras == nil && after.Ban == nil {
-		testutil.Equal(h.t, "what is left of the new quota", after.Limits[0].Remaining, after.Limits[0].Limit)
+	h.isUnused = h.isUnused || h.status == "active" && movesDay && late < 4*aDay
+}
+
+func (h *billingHistory) checkFullMonth() {
+	if quota := (customerState{Explanation: h.explain(syncPolicies[0])}); h.isUnused && !quota.isSuspended() {
+		testutil.Equal(h.t, "what is left of an unused month", quota.Limits[0].Remaining, quota.Limits[0].Limit)
 	}
 }

@@ -87,18 +87,17 @@ func TestTheExampleSellsAnAPIWhileANodeIsKilled(t *testing.T) {
 	s.want("billing", "GET /billing/acme/bill", "", 200, `"overage":0,"extraCents":0,"endedBy":"20`)
 	s.want("billing", "GET /billing/acme/bill?after=2020-01-01T00:00:00.000Z", "", 200, `"overage":0,"extraCents":0,"endedBy":"20`)
 
-	// A ban outlasts a change of plan, and a downgrade comes by itself.
+	// A ban outlasts a change of plan, and a scheduled cancellation needs no event.
 	s.edit("PUT /billing/acme/ban", `{"reason":"chargeback"}`, 204, "")
 	s.changePlan("pro")
 	s.ask("eve", 1, false, 403, "suspended")
 	s.wantAccount("eve", "Plan: pro")
 	s.edit("DELETE /billing/acme/ban", "", 204, "")
 	s.ask("eve", 1, false, 200, `"tokens":2`)
-	testutil.EventuallyOK(t, "the downgrade is set", func() error {
-		until := time.Now().Add(2 * time.Second).Format(time.RFC3339Nano)
-		return s.subscribe(`{"status":"active","plan":"pro","nextPlan":"starter","periodEnd":"` + until + `"}`)
+	testutil.EventuallyOK(t, "the cancellation is set", func() error {
+		return s.subscribe(fmt.Sprintf(`{"status":"active","plan":"pro","cancel_at":%d}`, time.Now().Unix()+3))
 	})
-	testutil.EventuallyOK(t, "the plan ends", func() error { return s.try("eve", "GET /account", "", 200, "Plan: starter") })
+	testutil.EventuallyOK(t, "the plan ends", func() error { return s.try("eve", "GET /account", "", 200, "Plan: free") })
 	testutil.EventuallyOK(t, "a payment fails", func() error { return s.subscribe(`{"status":"past_due"}`) })
 	s.ask("eve", 1, false, 403, "suspended")
 
@@ -108,7 +107,7 @@ func TestTheExampleSellsAnAPIWhileANodeIsKilled(t *testing.T) {
 	s.want("ann", "POST /warnings", `{}`, 400, "")
 	s.want("billing", "POST /billing/acme/payments", `{"id":"pay_1","tokens":1}`, 400, "request-id-reused")
 	s.want("billing", "PUT /billing/acme/subscription", `{"status":"active","plan":"gold"}`, 204, "")
-	s.want("billing", "POST /billing/acme/events", "", 400, "not_applied")
+	s.want("billing", "POST /billing/acme/events", "", 500, "nothing was changed")
 }
 
 // A shop is the running example.
@@ -154,7 +153,7 @@ func startShop(t *testing.T) *shop {
 	log, err := os.Create(s.log)
 	testutil.Must(t, err)
 	defer log.Close()
-	write("sync.mjs", testutil.ReadFile(t, exampleDir+"sync.mjs"))
+	write("sync.mts", testutil.ReadFile(t, exampleDir+"sync.mts"))
 	server := exec.CommandContext(t.Context(), "node", write("server.mjs", testutil.ReadFile(t, exampleDir+"server.mjs")))
 	server.Env, server.Stdout, server.Stderr = append(os.Environ(), env...), log, log
 	testutil.Must(t, server.Start())

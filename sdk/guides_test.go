@@ -43,15 +43,10 @@ func openGuide(t *testing.T, page string, nodes int) *guide {
 	python := needPython(t, "h11", "httpx", "starlette", "uvicorn", "django", "gunicorn")
 	g := &guide{t, testutil.ReadFile(t, "../docs/"+page), startCluster(t, nodes, false), t.TempDir(), python}
 	testutil.Must(t, os.MkdirAll(filepath.Join(g.dir, "node_modules"), 0o700))
-	link := func(name, path string) {
-		path, err := filepath.Abs(path)
-		testutil.Must(t, err)
-		testutil.Must(t, os.Symlink(path, filepath.Join(g.dir, name)))
-	}
-	link("rlstore", "python/src/rlstore")
-	link("node_modules/rlstore", "node")
+	link(t, g.dir, "rlstore", "python/src/rlstore")
+	link(t, g.dir, "node_modules/rlstore", "node")
 	for _, name := range []string{"express", "cors", "fastify", "@fastify"} {
-		link("node_modules/"+name, "node/node_modules/"+name)
+		link(t, g.dir, "node_modules/"+name, "node/node_modules/"+name)
 	}
 	return g
 }

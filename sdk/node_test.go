@@ -49,6 +49,18 @@ func TestTheNodePackagePassesItsLint(t *testing.T) {
 		"npx eslint --stdin --stdin-filename test/routes.mjs <../testdata/abuse/routes.mjs")
 }
 
+func TestTheStripeHandlerForNodePassesItsLintAndTypeCheck(t *testing.T) {
+	t.Parallel()
+	needNodePackage(t)
+	testutil.DependOn(t, exampleDir+"sync.mts")
+	mustRunNicely(t, "node", "sh", "-c", "npx eslint --stdin --stdin-filename sync.mts <../"+exampleDir+"sync.mts")
+	tsc, err := filepath.Abs("node/node_modules/typescript/bin/tsc")
+	testutil.Must(t, err)
+	mustRunNicely(t, nodeHandlerDir(t), "node", tsc, "--noEmit", "--strict", "--noUncheckedIndexedAccess",
+		"--erasableSyntaxOnly", "--verbatimModuleSyntax", "--skipLibCheck", "--target", "esnext",
+		"--module", "nodenext", "--types", "node", "sync.mts")
+}
+
 // The tutorial installs it from a git URL.
 func TestTheNodePackageInstalls(t *testing.T) {
 	t.Parallel()

@@ -42,16 +42,17 @@ func runPytest(t *testing.T, args []string) {
 
 func TestThePythonPackagePassesItsLint(t *testing.T) {
 	t.Parallel()
-	python := needPython(t, "ruff", "mypy", "h11", "limits", "fastapi")
+	python := needPython(t, "ruff", "mypy", "h11", "limits", "fastapi", "stripe")
 	const example = "../../examples/application/server.py"
 	const routes = "../testdata/abuse/routes.py"
 	const script = "../" + hashKeysScript
-	testutil.DependOn(t, "python/"+example, "python/"+routes, hashKeysScript)
+	const handler = "../" + exampleDir + "sync.py"
+	testutil.DependOn(t, "python/"+example, "python/"+routes, "python/"+handler, hashKeysScript)
 	mustRunNicely(t, "python", python, "-m", "ruff", "check", "--config", "pyproject.toml", ".",
-		example, routes, script)
+		example, routes, script, handler)
 	mustRunNicely(t, "python", python, "-m", "ruff", "format", "--config", "pyproject.toml", "--check", ".",
-		example, routes, script)
-	mustRunNicely(t, "python", python, "-m", "mypy", "--strict", "src", example, routes, script)
+		example, routes, script, handler)
+	mustRunNicely(t, "python", python, "-m", "mypy", "--strict", "src", example, routes, script, handler)
 }
 
 // The tutorial installs it from a git URL.

@@ -2,7 +2,7 @@
 // number of these servers. See README.md to try it.
 import express from "express";
 import { Client, DeniedError, hashed, RlstoreError, verifyWebhook } from "rlstore";
-import { sync } from "./sync.mjs";
+import { sync } from "./sync.mts";
 
 const {
   RLSTORE_ENDPOINTS = "http://127.0.0.1:8101,http://127.0.0.1:8102,http://127.0.0.1:8103",
@@ -13,7 +13,7 @@ if (!WEBHOOK_SECRET || !BILLING_SECRET) throw new Error("set WEBHOOK_SECRET and 
 const MAX_ANSWER = 100; // tokens
 const CENTS_PER_TOKEN = 2; // of overage
 
-// Replace these with your sign-in, your model, your mail service and your billing service. Each character is a token.
+// Replace these with your sign-in, your model, your mail service and Stripe's client. Each character is a token.
 const usersByApiKey = new Map([
   ["ann-secret", { org: "acme", team: "red", name: "ann" }],
   ["bob-secret", { org: "acme", team: "red", name: "bob" }],
@@ -22,9 +22,11 @@ const usersByApiKey = new Map([
 const askModel = async (prompt) => prompt.toUpperCase().slice(0, MAX_ANSWER);
 const sendEmail = async ({ to, text, idempotencyKey }) => console.log(`email ${idempotencyKey} to ${to}: ${text}`);
 const subscriptions = new Map();
-const billing = { subscription: async (org) => subscriptions.get(org) };
+const stripe = { subscriptions: { list: ({ customer }) => subscriptions.get(customer) ?? [] } };
 
 const client = new Client({ endpoints: RLSTORE_ENDPOINTS.split(","), token: RLSTORE_TOKEN, timeoutMs: 20_000 });
+const plans = { price_starter: "starter", price_pro: "pro", price_scale: "scale", price_metered: "metered" };
+const billing = { client, stripe, policies: ["org"], plans };
 const app = express();
 
 // All keys of an organization have the same {tag}, so that one request can charge them together.
@@ -68,21 +70,22 @@ app.use("/billing", express.json(), (request, response, next) => {
   response.status(401).json({ error: "wrong billing secret" });
 });
 
-// This route stands in for the billing service's checkout. The guide maps these fields to those of Stripe.
+// This route stands in for Stripe's checkout. The organization's name is its customer ID, and months start on the 1st.
 app.put("/billing/:org/subscription", ({ params, body }, response) => {
-  subscriptions.set(params.org, { ...body, periodEnd: new Date(body?.periodEnd) });
+  const items = { data: [{ price: { id: `price_${body?.plan}` } }] };
+  subscriptions.set(params.org, [{ status: body?.status, cancel_at: body?.cancel_at, billing_cycle_anchor: 0, items }]);
   response.sendStatus(204);
 });
 
 // Events arrive twice, late and out of order, so only their customer counts. The service retries after an error.
 app.post("/billing/:org/events", async ({ params }, response) => {
-  await sync(client, billing, params.org);
+  await sync(billing, params.org);
   response.sendStatus(204);
 });
 
 // A daily run repairs whatever a lost event has left behind.
 setInterval(async () => {
-  for (const org of subscriptions.keys()) await sync(client, billing, org).catch(console.error);
+  for (const org of subscriptions.keys()) await sync(billing, org).catch(console.error);
 }, 86_400_000).unref();
 
 // A ban stays until it is lifted, even if the subscription sends its plan again.

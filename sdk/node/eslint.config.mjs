@@ -48,6 +48,7 @@ export default defineConfig(
   { ignores: ["dist"] },
   js.configs.recommended,
   { languageOptions: { globals: globals.nodeBuiltin }, rules: { "max-len": ["error", 120], eqeqeq: "error" } },
+  { files: ["*.mts"], extends: [ts.configs.recommended] }, // examples, which the tests pass on standard input
   {
     files: ["src/**/*.ts"],
     extends: [ts.configs.recommendedTypeChecked],
