@@ -110,7 +110,9 @@ func (m *model) believe(op *Op, r result) outcome {
 	default:
 		out.verdict = Allowed
 	}
-	charges := out.verdict == Allowed || out.verdict == Imported || op.Overdraw || op.Kind == wire.Sync && op.Cost > 0
+	isFree := op.Set.Action == wire.Deny && !op.Set.hasAccounts() // even in shadow mode, or with overdraw
+	takes := (out.verdict == Allowed || op.Overdraw) && !isFree
+	charges := takes || out.verdict == Imported || op.Kind == wire.Sync && op.Cost > 0
 	if charges && !b.set.Off {
 		m.store(b)
 	} else {
