@@ -61,6 +61,9 @@ func (b *bucket) endLease(h *hold, spent int64) {
 // daysSinceStart returns how many midnights have passed since the current window began.
 func (l *Limit) daysSinceStart(at instant) (count int) {
 	days := Limit{Per: int64(24 * time.Hour), zone: l.zone}
+	if l.windowOf(at.wall) < days.windowOf(0) { // a day before 1970 is never recent
+		return math.MaxInt
+	}
 	for day := days.windowOf(at.wall); day > max(0, l.windowOf(at.wall)); day = days.windowOf(day - 1) {
 		count++
 	}
