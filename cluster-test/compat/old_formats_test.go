@@ -41,7 +41,8 @@ func TestAClusterOfEachFormatOpensWholeWithOneMemberDead(t *testing.T) {
 					n.Bin = current.binary(t)
 				}
 				testutil.Must(t, nodes[:2].Start(t.Context()))
-				wantServedFormat(t, newClient(t, nodes[:2].URLs(), client.WithToken(rootToken)))
+				c := newClient(t, nodes[:2].URLs(), client.WithToken(rootToken))
+				wantFormat(t, c, max(old.format, formats.Served.Since()))
 				wantAll(t, old, had, readAll(nodes[1]))
 
 				// With n1 down, the node that has missed the bills and the new format must catch up to form a majority.
@@ -101,7 +102,12 @@ func (b books) checkGoOn(t *testing.T, n *process.Node) {
 
 func wantServedFormat(t *testing.T, c *client.Client) {
 	t.Helper()
+	wantFormat(t, c, formats.Served.Since())
+}
+
+func wantFormat(t *testing.T, c *client.Client, want uint8) {
+	t.Helper()
 	status, err := c.Cluster(t.Context())
 	testutil.Must(t, err)
-	testutil.Equal(t, "the format", status.Format.Active, formats.Served.Since())
+	testutil.Equal(t, "the format", status.Format.Active, want)
 }
