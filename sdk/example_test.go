@@ -97,7 +97,9 @@ func TestTheExampleSellsAnAPIWhileANodeIsKilled(t *testing.T) {
 	testutil.EventuallyOK(t, "the cancellation is set", func() error {
 		return s.subscribe(fmt.Sprintf(`{"status":"active","plan":"pro","cancel_at":%d}`, time.Now().Unix()+3))
 	})
-	testutil.EventuallyOK(t, "the plan ends", func() error { return s.try("eve", "GET /account", "", 200, "Plan: free") })
+	testutil.EventuallyOK(t, "the plan ends", func() error {
+		return s.try("eve", "GET /account", "", 200, "Plan: free")
+	})
 	testutil.EventuallyOK(t, "a payment fails", func() error { return s.subscribe(`{"status":"past_due"}`) })
 	s.ask("eve", 1, false, 403, "suspended")
 
