@@ -46,7 +46,7 @@ import rlstore, stripe, sync
 stripe.enable_telemetry = False
 store_url, stripe_url = sys.argv.pop(1), sys.argv.pop(1)
 stripe_client = stripe.StripeClient("sk_test_mock", base_addresses={"api": stripe_url})
-plans = {"price_starter": "starter", "price_pro": "pro"}
+plans = {"price_starter": "starter", "price_pro": "pro", "price_support": "free"}
 clients = [rlstore.Client(store_url, timeout=60) for _ in range(2)]
 def application(environ, start):
     query = dict(urllib.parse.parse_qsl(environ["QUERY_STRING"]))

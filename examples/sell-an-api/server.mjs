@@ -79,13 +79,13 @@ app.put("/billing/:org/subscription", ({ params, body }, response) => {
 
 // Events arrive twice, late and out of order, so only their customer counts. The service retries after an error.
 app.post("/billing/:org/events", async ({ params }, response) => {
-  await sync(billing, params.org);
+  await sync(billing, params.org, params.org);
   response.sendStatus(204);
 });
 
 // A daily run repairs whatever a lost event has left behind.
 setInterval(async () => {
-  for (const org of subscriptions.keys()) await sync(billing, org).catch(console.error);
+  for (const org of subscriptions.keys()) await sync(billing, org, org).catch(console.error);
 }, 86_400_000).unref();
 
 // A ban stays until it is lifted, even if the subscription sends its plan again.

@@ -6,14 +6,14 @@ export interface Billing {
   client: Client;
   stripe: Stripe;
   policies: readonly [string, ...string[]]; // the first has the monthly quota
-  plans: Readonly<Record<string, string>>; // by price ID, without add-ons
+  plans: Readonly<Record<string, string>>; // by price ID; an add-on's plan is "free"
 }
 
 const HORIZON = 365 * 86_400; // seconds; rlstore schedules at most 366 days ahead
 const NEVER = Number.MAX_SAFE_INTEGER;
 
 /** Call it for every billing event and nightly. If the plan is unclear, it throws and changes nothing. */
-export async function sync(billing: Billing, customer: string, tag = customer): Promise<void> {
+export async function sync(billing: Billing, customer: string, tag: string): Promise<void> {
   const { client, stripe, plans, policies: [quota, ...others] } = billing;
   if (!customer) throw new Error("nothing was changed: pass Stripe's customer ID"); // or Stripe lists all customers
   // Read inside the permit, so that an older state is never written last.
@@ -25,16 +25,17 @@ export async function sync(billing: Billing, customer: string, tag = customer): 
     const now = Date.now() / 1000;
     const hasEnded = (s: Stripe.Subscription) => ["canceled", "paused"].includes(s.status) || endOf(s) <= now;
     const live = started.filter((s) => ["active", "trialing"].includes(s.status) && !hasEnded(s));
-    const paid = live.filter((s) => s.items.data.some((item) => plans[item.price.id]));
-    // After a double checkout, the subscription that ends last counts, or else the oldest.
+    const paid = live.filter((s) => s.items.data.some((item) => (plans[item.price.id] ?? "free") !== "free"));
+    // After a second checkout, the subscription that ends last counts, or else the oldest.
     const [main] = paid.toSorted((a, b) => endOf(b) - endOf(a) || a.created - b.created);
     let terms: { plan: string } & PlanOptions = { plan: "free" };
     if (main) {
-      terms = await termsOf(billing, main, planOf(billing, paid.flatMap((s) => s.items.data)), now);
+      const items = paid.filter((s) => endOf(s) === endOf(main)).flatMap((s) => s.items.data);
+      terms = await termsOf(billing, main, planOf(billing, items), now);
     } else if (started.some((s) => ["past_due", "unpaid"].includes(s.status))) {
       await client.setOverride(quota, { key: `{${tag}}*`, action: "deny" }); // the next plan lifts this
       return;
-    } else if (!started.every(hasEnded)) {
+    } else if (started.some((s) => !hasEnded(s) && s.items.data.some((item) => plans[item.price.id] !== "free"))) {
       throw new Error(`nothing was changed: ${customer} has an unknown price or status; check plans`);
     }
     const { plan, ...end } = terms;
@@ -52,7 +53,9 @@ function endOf(s: Stripe.Subscription): number {
 
 function planOf({ plans }: Billing, items: { price: string | { id: string } }[]): string {
   const prices = items.map(({ price }) => (typeof price === "string" ? price : price.id));
-  const [plan, ...more] = new Set(prices.flatMap((price) => plans[price] ?? []));
+  const found = new Set(prices.map((price) => plans[price] ?? ""));
+  const paid = found.difference(new Set(["free", ""]));
+  const [plan, ...more] = paid.size > 0 ? paid : found;
   if (plan && more.length === 0) return plan;
   throw new Error(`nothing was changed: ${prices.join(", ")} must name exactly one plan; check plans`);
 }

@@ -16,15 +16,14 @@ class Billing(NamedTuple):
     client: rlstore.Client
     stripe: StripeClient
     policies: Sequence[str]  # the first has the monthly quota
-    plans: Mapping[str, str]  # by price ID, without add-ons
+    plans: Mapping[str, str]  # by price ID; an add-on's plan is "free"
 
 
-def sync(billing: Billing, customer: str, tag: str | None = None) -> None:
+def sync(billing: Billing, customer: str, tag: str) -> None:
     """Call it for every billing event and nightly. If the plan is unclear, it raises and changes nothing."""
     client, stripe, (quota, *others), plans = billing
     if not customer:  # Stripe would list the subscriptions of all customers
         raise ValueError("nothing was changed: pass Stripe's customer ID")
-    tag = tag or customer
     with client.acquire("billing-sync", tag, max_wait=30):  # so that an older state is never written last
         pages = stripe.v1.subscriptions.list({"customer": customer, "status": "all", "expand": ["data.schedule"]})
         started = [s for s in pages.auto_paging_iter() if s.status not in ("incomplete", "incomplete_expired")]
@@ -34,15 +33,15 @@ def sync(billing: Billing, customer: str, tag: str | None = None) -> None:
         running = [s for s in started if s.status not in ("canceled", "paused") and end_of(s) > now]
         live = [s for s in running if s.status in ("active", "trialing")]
         plan, until, then, day = "free", None, None, None
-        if paid := [s for s in live if any(item.price.id in plans for item in s.items.data)]:
-            main = max(paid, key=lambda s: (end_of(s), -s.created))  # there are two after a double checkout
-            plan = plan_of(billing, (item.price for s in paid for item in s.items.data))
+        if paid := [s for s in live if any(plans.get(item.price.id, "free") != "free" for item in s.items.data)]:
+            main = max(paid, key=lambda s: (end_of(s), -s.created))  # there are two after a second checkout
+            plan = plan_of(billing, (item.price for s in paid if end_of(s) == end_of(main) for item in s.items.data))
             plan, until, then = terms_of(billing, main, plan, now)
             day = time.gmtime(main.billing_cycle_anchor).tm_mday
         elif any(s.status in ("past_due", "unpaid") for s in started):
             client.set_override(quota, f"{{{tag}}}*", action="deny")  # the next plan lifts this
             return
-        elif running:
+        elif any(plans.get(item.price.id) != "free" for s in running for item in s.items.data):
             raise ValueError(f"nothing was changed: {customer} has an unknown price or status; check plans")
         for policy in others:
             client.set_tag_plan(policy, tag, plan, until=until, then=then)
@@ -56,10 +55,11 @@ def end_of(s: Subscription) -> int:
 
 def plan_of(billing: Billing, prices: Iterable[str | Price]) -> str:
     ids = [price if isinstance(price, str) else price.id for price in prices]
-    found = {billing.plans[price] for price in ids if price in billing.plans}
-    if len(found) != 1:
+    found = {billing.plans.get(price, "") for price in ids}
+    plan, *more = found - {"free", ""} or found
+    if more or not plan:
         raise ValueError(f"nothing was changed: {', '.join(ids)} must name exactly one plan; check plans")
-    return found.pop()
+    return plan
 
 
 def terms_of(billing: Billing, s: Subscription, plan: str, now: float) -> tuple[str, int | None, str | None]:
