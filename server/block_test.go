@@ -44,5 +44,6 @@ limits: [{name: real, rate: 2, per: 24h}, {name: new, rate: 1, per: 24h, enforce
 
 	top, err := c.Top(ctx, api.TopDenied, 1)
 	testutil.Must(t, err)
-	testutil.Equal(t, "the most denied key", top.Keys[0], api.TopKey{Policy: "p", Key: "k", Taken: 2, Denied: 3})
+	want := api.TopKey{Policy: "p", Key: "k", Taken: 2, Denied: 3, Shadowed: 1}
+	testutil.Equal(t, "the most denied key", top.Keys[0], want)
 }
