@@ -8,8 +8,7 @@ import (
 	"github.com/rlstore/rlstore/internal/pipeline/multibudget"
 )
 
-// repeatDenial answers an item with a cached denial, and reports whether it has. Otherwise, it lets the item report
-// the earlier ones.
+// repeatDenial answers an item with a cached denial, and reports whether it has.
 func (call *clusterCall) repeatDenial(item *batcher.Item) bool {
 	r := &call.client.repeater
 	if !r.IsUsed() || item.Inline != "" || item.CheckAlso() != nil {
@@ -18,12 +17,11 @@ func (call *clusterCall) repeatDenial(item *batcher.Item) bool {
 	var resp [1]multibudget.Result
 	for i := range item.Len() {
 		b, op := item.BudgetAt(i), item.OpAt(i)
-		unreported, isRepeated := r.BeforeCluster(&localdecide.Budget{Policy: b.Policy, Key: b.Key}, &op, &resp[0])
-		if isRepeated {
+		if r.BeforeCluster(&localdecide.Budget{Policy: b.Policy, Key: b.Key}, &op, &resp[0]) {
+			call.client.tallyRepeat(item, &resp[0])
 			call.setResponse(item, resp[:])
 			return true
 		}
-		item.RepeatedDenials = max(item.RepeatedDenials, unreported)
 	}
 	return false
 }

@@ -40,9 +40,14 @@ func (h *Handler) addTallies(r *request, body []byte) error {
 }
 
 func checkTally(r *request, t *api.Tally) error {
-	if t.Source != api.SourceLease && t.Source != api.SourceSoft {
-		return api.NewProblem(api.InvalidRequest, "source must be lease or soft")
+	d := &t.Denial
+	switch {
+	case t.Source != api.SourceLease && t.Source != api.SourceSoft && t.Source != api.SourceRemembered:
+		return api.NewProblem(api.InvalidRequest, "source must be lease, soft or remembered")
+	case t.Key == "":
+		return r.AdmitPolicy(t.Policy)
+	case t.Denied > 0 && (api.CheckKey(d.LimitName) != nil || min(d.Limit, d.Remaining, d.Cost) < 0):
+		return api.NewProblem(api.InvalidRequest, "denial needs the limit's name, and its numbers can't be negative")
 	}
-	// The key and the cost are optional.
-	return cmp.Or(r.AdmitPolicy(t.Policy), api.CheckKey(cmp.Or(t.Key, "none")), api.CheckCost(cmp.Or(t.Cost, 1)))
+	return cmp.Or(r.AdmitPolicy(t.Policy), api.CheckKey(t.Key))
 }

@@ -30,7 +30,7 @@ func (l *Limiter) repeatDenials(pl *plan, opts Options) {
 		for j, b := range pl.known(r, ops, &buffer) {
 			var res multibudget.Result
 			b.Policy = pl.batch.Policies[ops[j].PolicyIndex].Name
-			if _, isRepeated := l.repeater.BeforeCluster(&b, &ops[j], &res); isRepeated {
+			if l.repeater.BeforeCluster(&b, &ops[j], &res) {
 				r.isDelegated, pl.delegated = true, with(pl.delegated, i, multibudget.Response{res})
 			}
 		}

@@ -109,7 +109,8 @@ func reportFrame() []byte {
 	for i := range *keys {
 		report.Tallies = append(report.Tallies, api.Tally{
 			Policy: "hot", Key: fmt.Sprint("customer:", i), Source: api.SourceSoft,
-			Allowed: 10, Denied: 50, Tokens: 10, LimitName: "default", Cost: 1,
+			Allowed: 10, Denied: 50, Tokens: 10,
+			Denial: api.TalliedDenial{LimitName: "default", Limit: 10, Cost: 1, PolicyRevision: 1},
 		})
 	}
 	body, _ := json.Marshal(report) // it has only strings and integers

@@ -40,7 +40,7 @@ func (s *service) repeatDenials(checks []*check) []*check {
 		}
 		// A counter's limit is no part of its name.
 		isValid := func(r *adapter.Result) bool { return !c.isCounter() || r.Limit == int64(c.limit.Requests) }
-		d, unreported, ok := s.denials.Repeat(c.take(), now, 1, isValid)
+		d, unreported, ok := s.denials.Repeat(c.take(), now, isValid)
 		c.unreported = unreported
 		if ok {
 			c.Result = d.Answer

@@ -81,9 +81,9 @@ func (t *deniedTake[V]) isOver(now time.Duration) bool {
 // IsUsed reports whether the table has ever had a denial. It is fast.
 func (ds *Denials[V]) IsUsed() bool { return ds.isUsed.Load() }
 
-// Repeat returns the denial for a take, if it has one that isValid accepts. It then counts so many repetitions. Otherwise,
-// it returns how many of the key it has counted so far, which the take should report.
-func (ds *Denials[V]) Repeat(t Take, now time.Duration, count int64,
+// Repeat returns the denial for a take, if it has one that isValid accepts. It then counts the repetition. Otherwise,
+// it returns how many of the key it has counted so far, which Envoy's service reports with the take.
+func (ds *Denials[V]) Repeat(t Take, now time.Duration,
 	isValid func(*V) bool) (_ Denial[V], unreported uint32, ok bool) {
 	ds.mu.Lock()
 	defer ds.mu.Unlock()
@@ -96,7 +96,7 @@ func (ds *Denials[V]) Repeat(t Take, now time.Duration, count int64,
 	}
 	for i := range k.takes {
 		if d := &k.takes[i]; d.Take == t && d.isRemembered && now < d.latest.Until() && isValid(&d.latest.Answer) {
-			k.unreported, k.repeatedAt = k.unreported+count, now
+			k.unreported, k.repeatedAt = k.unreported+1, now
 			return d.latest, 0, true
 		}
 	}

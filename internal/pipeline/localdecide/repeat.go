@@ -1,7 +1,6 @@
 package localdecide
 
 import (
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -30,23 +29,22 @@ func isPlainTake(op *wire.Op) bool {
 	return op.Kind == wire.Take && !hasOwnID && !hasOptions
 }
 
-// BeforeCluster repeats a denial for an operation on b, and reports whether it has. If not, it returns how many earlier
-// repetitions the operation should report.
-func (r *Repeater) BeforeCluster(b *Budget, op *wire.Op, res *multibudget.Result) (unreported uint32, isRepeated bool) {
+// BeforeCluster repeats a denial for an operation on b, and reports whether it has.
+func (r *Repeater) BeforeCluster(b *Budget, op *wire.Op, res *multibudget.Result) (isRepeated bool) {
 	if !r.IsUsed() {
-		return 0, false
+		return false
 	}
 	now := r.Clock.Now()
 	if op.Kind.Traits().GivesTokens {
 		r.Forget(b.Policy, b.Key, now)
 	}
 	if !isPlainTake(op) {
-		return 0, false
+		return false
 	}
 	isValid := func(d *clusterDenial) bool { return d.limits == b.limits() }
-	d, unreported, ok := r.Repeat(Take{b.Policy, b.Key, op.Cost}, now, 1+int64(op.RepeatedDenials), isValid)
+	d, _, ok := r.Repeat(Take{b.Policy, b.Key, op.Cost}, now, isValid)
 	if !ok {
-		return uint32(min(uint64(unreported)+uint64(op.RepeatedDenials), math.MaxUint32)), false
+		return false
 	}
 	*res = d.Answer.Result
 	res.RememberMS = uint16(max(1, (d.Until() - now).Milliseconds())) // so that no further process adds its own time
@@ -56,7 +54,7 @@ func (r *Repeater) BeforeCluster(b *Budget, op *wire.Op, res *multibudget.Result
 		l := &res.Limits[i]
 		l.RetryAfterUS, l.ResetAfterUS = l.RetryAfterUS-min(l.RetryAfterUS, ageUS), l.ResetAfterUS-min(l.ResetAfterUS, ageUS)
 	}
-	return 0, true
+	return true
 }
 
 // AfterCluster learns from the cluster's answer to an operation on b, which took some time. It retains none of its

@@ -17,9 +17,7 @@ type tally struct {
 	surplus         atomic.Uint64 // tokens beyond one per allowed take, so that most takes write only one counter
 	isListed        atomic.Bool   // in tallyList.entries
 
-	// These describe one of the denied takes. tallyList.mu guards them.
-	limitName       string
-	cost, remaining int64
+	denial api.TalliedDenial // guarded by tallyList.mu
 }
 
 // tallyList has the entries whose tallies may not be zero.
@@ -53,9 +51,11 @@ func (e *entry) addToTally(d *Decision, cost int64) {
 func (e *entry) describeDenial(d *Decision, cost int64) {
 	e.table.tallied.mu.Lock()
 	defer e.table.tallied.mu.Unlock()
-	e.tally.limitName = d.LastState.Set.Limits[d.Binding].Name
-	e.tally.cost = cost
-	e.tally.remaining = max(0, d.Remaining)
+	set := d.LastState.Set
+	e.tally.denial = api.TalliedDenial{
+		LimitName: set.Limits[d.Binding].Name, Limit: set.Limits[d.Binding].Burst, Remaining: max(0, d.Remaining),
+		Cost: cost, PolicyRevision: set.Revision,
+	}
 }
 
 func (t *Table) list(e *entry) {
@@ -97,9 +97,7 @@ func (e *entry) collectTally() api.Tally {
 	if row.Denied > 0 {
 		e.table.tallied.mu.Lock()
 		defer e.table.tallied.mu.Unlock()
-		row.LimitName = t.limitName
-		row.Cost = t.cost
-		row.Remaining = t.remaining
+		row.Denial = t.denial
 	}
 	return row
 }

@@ -52,7 +52,7 @@ func TestAFloodOfKeysNeedsBoundedMemoryAndKeepsNoFrequentOneOut(t *testing.T) {
 		if i > 500_000 && i%1000 == 0 {
 			take.Key = "frequent"
 		}
-		if _, _, ok := denials.Repeat(take, now, 1, func(*int) bool { return true }); ok {
+		if _, _, ok := denials.Repeat(take, now, func(*int) bool { return true }); ok {
 			testutil.Equal(t, "the key of a repeated denial", take.Key, "frequent")
 			repeated++
 			continue
@@ -71,8 +71,10 @@ func TestOldRepetitionsAreNotReportedAsNew(t *testing.T) {
 		for range 5 {
 			denials.Add(take, localdecide.Denial[int]{Wait: time.Hour, RememberFor: time.Second})
 		}
-		denials.Repeat(take, 0, 7, always)
-		_, unreported, _ := denials.Repeat(take, after, 1, always)
+		for range 7 {
+			denials.Repeat(take, 0, always)
+		}
+		_, unreported, _ := denials.Repeat(take, after, always)
 		testutil.Equal(t, fmt.Sprint("the report after ", after), unreported, want)
 	}
 }
