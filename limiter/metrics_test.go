@@ -21,7 +21,7 @@ func TestMetricsCountDecisionsByPolicy(t *testing.T) {
 	c.injectFaults(1, refusedOverloaded)
 	c.n1.run(take("api", k1), take("api", k1)).want("failed: overloaded")
 	const want = `
-# HELP rlstore_decisions_total Takes, reservations and permits requested by this node's callers, by policy, decision source and result.
+# HELP rlstore_decisions_total Takes, reservations and permits that this node's callers requested or served from memory, by policy, decision source and result.
 # TYPE rlstore_decisions_total counter
 rlstore_decisions_total{policy="api",result="allowed",source="store"} 3
 rlstore_decisions_total{policy="inline",result="allowed",source="store"} 1
