@@ -1,5 +1,5 @@
-// Command reports prints the CPU time that a node spends on the reports of clients that serve takes from memory. Each
-// simulated client has its own stream, and sends one report per second in which every key has denials.
+// Command reports prints the CPU time that nodes spend on the reports of clients that serve takes from memory. Each
+// simulated client has a stream to one node, and sends one report per second in which every key has denials.
 //
 //	make build && go run ./bench/reports -clients 1000 -keys 10
 //
@@ -29,6 +29,7 @@ import (
 
 var (
 	bin     = flag.String("bin", "bin/rlstore", "the rlstore `program`")
+	size    = flag.Int("nodes", 3, "the `number` of nodes")
 	clients = flag.Int("clients", 1000, "the `number` of clients")
 	keys    = flag.Int("keys", 10, "the `number` of hot keys in each client")
 	seconds = flag.Int("seconds", 10, "the `number` of reports from each client")
@@ -47,7 +48,7 @@ func run(ctx context.Context) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	nodes := process.NewCluster(*bin, dir, 1)
+	nodes := process.NewCluster(*bin, dir, *size)
 	if err := nodes.Start(ctx); err != nil {
 		return err
 	}
@@ -62,13 +63,15 @@ func run(ctx context.Context) error {
 	}
 	streams := make([]io.ReadWriter, *clients)
 	for i := range streams {
-		if streams[i], err = openStream(nodes[0].URL()); err != nil {
+		if streams[i], err = openStream(nodes[i%*size].URL()); err != nil {
 			return err
 		}
 	}
 
 	frame := reportFrame()
-	before, errBefore := nodes[0].Proc.CPUTime()
+	before, errBefore := cpuTime(nodes)
+	time.Sleep(time.Duration(*seconds) * time.Second)
+	start, errStart := cpuTime(nodes)
 	var senders errgroup.Group
 	for i, stream := range streams {
 		senders.Go(func() error {
@@ -77,14 +80,26 @@ func run(ctx context.Context) error {
 		})
 	}
 	err = senders.Wait()
-	after, errAfter := nodes[0].Proc.CPUTime()
-	if err := cmp.Or(err, errBefore, errAfter); err != nil {
+	after, errAfter := cpuTime(nodes)
+	if err := cmp.Or(err, errBefore, errStart, errAfter); err != nil {
 		return err
 	}
-	each := (after - before) / time.Duration(*clients**seconds)
-	fmt.Printf("%v per report of %d keys; %d clients need %.3f cores\n",
-		each, *keys, *clients, each.Seconds()*float64(*clients))
+	idle := start - before
+	each := (after - start - idle) / time.Duration(*clients**seconds)
+	fmt.Printf("%v per report of %d keys; %d clients need %.3f cores on each node\n",
+		each, *keys, *clients, each.Seconds()*float64(*clients)/float64(*size))
 	return nil
+}
+
+func cpuTime(nodes process.Cluster) (sum time.Duration, _ error) {
+	for _, n := range nodes {
+		used, err := n.Proc.CPUTime()
+		if err != nil {
+			return 0, err
+		}
+		sum += used
+	}
+	return sum, nil
 }
 
 func openStream(url string) (io.ReadWriter, error) {

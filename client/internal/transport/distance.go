@@ -119,7 +119,7 @@ func isAbout(took, trip time.Duration) bool { return (took - trip).Abs() <= trip
 
 // neededConns returns how many of conns connections a far node needs.
 func (n *Node) neededConns(conns int) int {
-	if !n.transport.ownsHTTP() || n.hasStream() { // an application decides how many connections to keep
+	if !n.transport.ownsHTTP() || n.HasStream() { // an application decides how many connections to keep
 		return 1
 	}
 	return conns

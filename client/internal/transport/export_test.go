@@ -1,4 +1,4 @@
 package transport
 
 // HasStream reports whether calls use a stream.
-func (n *Node) HasStream() bool { return n.hasStream() }
+func (n *Node) HasStream() bool { return n.HasStream() }

@@ -133,7 +133,8 @@ func (l *link) retire() {
 	})
 }
 
-func (n *Node) hasStream() bool {
+// HasStream reports whether calls to the node use a stream.
+func (n *Node) HasStream() bool {
 	l := n.link.Load()
 	return l != nil && l.currentState().usesStream()
 }
@@ -157,7 +158,7 @@ func (l *link) isConnected() bool {
 
 // Places returns how many batches of a shard can be on their way at once.
 func (n *Node) Places() int {
-	if !n.transport.ownsHTTP() || n.hasStream() {
+	if !n.transport.ownsHTTP() || n.HasStream() {
 		return math.MaxInt
 	}
 	if l := n.link.Load(); l != nil {

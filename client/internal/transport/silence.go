@@ -155,7 +155,7 @@ func (n *Node) leaveSilentConnections(waiting []*attempt) {
 	if len(late) == 0 {
 		return
 	}
-	if !n.Reconnect() && (n.hasStream() || n.pulse.unreadyAt.age() < pingPatience) { // a proxy may choose for each request
+	if !n.Reconnect() && (n.HasStream() || n.pulse.unreadyAt.age() < pingPatience) { // a proxy may choose for each request
 		return
 	}
 	ctx, cancel := context.WithTimeout(n.transport.tasks.Context(), pingPatience+ColdTrips*late[0].roundTrip)
