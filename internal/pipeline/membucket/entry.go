@@ -32,6 +32,7 @@ type entry struct {
 	revision atomic.Uint64                 // of state.Set
 	current  atomic.Pointer[wire.LimitSet] // the catalog's newest set that is known to say the same; see follows
 	takes    atomic.Int32                  // since countedSince; stops at about hotTakes
+	tally    *tally                        // nil without [Config.OnTally]
 
 	mu           sync.Mutex
 	retired      bool
@@ -45,8 +46,6 @@ type entry struct {
 	isSending    bool       // a goroutine is emptying the outbox
 
 	stopTimer func() // stops the timer for the next maintenance
-
-	tally tally // last, so that its counters share no cache line with the fields that every take reads
 }
 
 // spender is the part of an entry that depends on its mode: [leased] or [soft].

@@ -122,6 +122,9 @@ func (t *Table) add(now instant, policy, key string, state *BucketState) *entry 
 	}
 	e := &entry{table: t, entryID: newEntryID(policy, key), mode: state.Set.Mode, stopTimer: func() {}}
 	e.usedAt, e.countedSince = now, now
+	if t.cfg.OnTally != nil {
+		e.tally = new(tally)
+	}
 	e.mu.Lock() // it is not shared yet, so the lock order doesn't matter
 	defer e.mu.Unlock()
 	e.setState(state)

@@ -41,10 +41,10 @@ type tallyList struct {
 
 // addToTally counts a take if d has decided it.
 func (e *entry) addToTally(d *Decision, cost int64) {
-	if e.table.cfg.OnTally == nil || !d.Decided() {
+	if e.tally == nil || !d.Decided() {
 		return
 	}
-	t, s := &e.tally, e.tally.stripeOf(d)
+	t, s := e.tally, e.tally.stripeOf(d)
 	if d.Verdict == Denied {
 		if s.denied.Load() == 0 {
 			e.describeDenial(d, cost)
@@ -98,7 +98,7 @@ func (t *Table) Tallies() []api.Tally {
 }
 
 func (e *entry) collectTally() api.Tally {
-	t := &e.tally
+	t := e.tally
 	t.isListed.Store(false)
 	row := api.Tally{Policy: e.policy, Key: e.key, Source: api.SourceLease}
 	for i := range t.stripes {

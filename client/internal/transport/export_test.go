@@ -1,4 +1,0 @@
-package transport
-
-// HasStream reports whether calls use a stream.
-func (n *Node) HasStream() bool { return n.HasStream() }
