@@ -268,8 +268,11 @@ func (s *stream) heed(notice uint16) {
 	switch n := s.link.node; {
 	case notice == wire.NoticeClosing:
 		s.retire()
-	case notice == wire.NoticeCannotServe && !n.IsMember.Load():
-		n.Reconnect()
+	case notice == wire.NoticeCannotServe:
+		n.cannotServeAt.setNow()
+		if !n.IsMember.Load() {
+			n.Reconnect()
+		}
 	}
 }
 
