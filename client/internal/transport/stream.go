@@ -269,7 +269,7 @@ func (s *stream) heed(notice uint16) {
 	case notice == wire.NoticeClosing:
 		s.retire()
 	case notice == wire.NoticeCannotServe:
-		n.cannotServeAt.setNow()
+		n.unfitForReportsAt.setNow()
 		if !n.IsMember.Load() {
 			n.Reconnect()
 		}
