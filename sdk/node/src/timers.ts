@@ -31,7 +31,7 @@ export function after(ms: number, callback: () => void, { keepsAlive = true }: {
   };
   const start = () => {
     const { setTimeout, clearTimeout } = real ?? globalThis;
-    const timer = setTimeout(fire, ms);
+    const timer = setTimeout(fire, Math.max(ms, 0)); // Node.js warns about a negative delay
     if (!keepsAlive) timer.unref?.();
     stop = () => clearTimeout(timer);
   };
