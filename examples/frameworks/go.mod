@@ -6,7 +6,7 @@ go 1.27.0
 replace github.com/rlstore/rlstore => ../..
 
 require (
-	connectrpc.com/connect/v2 v2.2.0
+	connectrpc.com/connect/v2 v2.2.1
 	github.com/danielgtaylor/huma/v2 v2.42.0
 	github.com/gin-contrib/gzip v1.2.12
 	github.com/gin-gonic/gin v1.13.0
@@ -31,7 +31,7 @@ require (
 	github.com/coder/websocket v1.8.15 // indirect
 	github.com/dchest/siphash v1.2.3 // indirect
 	github.com/gabriel-vasile/mimetype v1.4.16 // indirect
-	github.com/gaissmai/bart v0.32.2 // indirect
+	github.com/gaissmai/bart v0.32.3 // indirect
 	github.com/gin-contrib/sse v1.2.1 // indirect
 	github.com/go-playground/locales v0.14.2 // indirect
 	github.com/go-playground/universal-translator v0.18.2 // indirect
