@@ -21,7 +21,7 @@ import (
 var recordFormat = flag.Bool("record-format", false, "record the missing logs of a format that is not released")
 
 // releasedFormat is the newest format of the latest release.
-const releasedFormat = 12
+const releasedFormat = 13
 
 // The records of a recorded log.
 const (
