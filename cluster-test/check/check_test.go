@@ -38,6 +38,24 @@ func TestAPoolIsNotHeldToOldLimits(t *testing.T) {
 	testutil.Must(t, check.Check(r.Input).Err())
 }
 
+func TestAStalePeekFollowsTheShardsRulesForAMovedBillingDay(t *testing.T) {
+	r := record(t)
+	r.now += int64(35 * 24 * time.Hour) // February 5
+	upgrade := fsm.EncodeTick(r.tick())
+	header.SetFormat(upgrade, 13)
+	r.apply(upgrade)
+	own := api.Limit{Algorithm: "token_bucket", Rate: 5, Per: api.Duration(time.Second), Burst: 5}
+	for _, day := range []int64{1, 20} {
+		pool := api.Limit{Name: "pool", Algorithm: "fixed_window", Rate: 9, Per: api.Month, StartsOn: day}
+		r.put("pooled", "strict", own, pool)
+		r.send("take", &check.Op{Kind: wire.Take, Policy: "pooled", Key: "busy", Cost: 1})
+	}
+	r.send("peek", &check.Op{Kind: wire.Peek, Policy: "pooled", Key: "idle"})
+	r.ops["peek"].Stale = true
+	r.Replicas = []*check.Replica{{Entries: r.log}}
+	testutil.Must(t, check.Check(r.Input).Err())
+}
+
 func TestARetryExplainsADenialWhoseAnswerWasLost(t *testing.T) {
 	r := record(t)
 	upgrade := fsm.EncodeTick(r.tick())

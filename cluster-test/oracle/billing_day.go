@@ -4,6 +4,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // This file models a move of the day on which a monthly window starts, from format 5 on. The rules are in docs/overrides.md:
@@ -15,6 +17,23 @@ import (
 //   - A debt stays one.
 
 const fullMonthsFormat = 13
+
+// setMonthRules gives a monthly limit the rules of a format.
+func (l *Limit) setMonthRules(format byte) {
+	l.movable, l.renews = format >= 5, format >= fullMonthsFormat
+}
+
+// withMonthsOf returns a copy of s whose monthly limits have the rules of a format. The catalog's sets have only numbers.
+func (s *LimitSet) withMonthsOf(format byte) *LimitSet {
+	c := *s
+	c.Limits = slices.Clone(s.Limits)
+	for i, l := range c.Limits {
+		if l.Algorithm == wire.FixedWindow && l.Per == 0 {
+			c.Limits[i].setMonthRules(format)
+		}
+	}
+	return &c
+}
 
 // cutWindow is a window that a move has cut short. Its times are times of day.
 type cutWindow struct {

@@ -227,8 +227,8 @@ func newSet(info *wire.LimitSet, format byte) *LimitSet {
 		if l.Algorithm == wire.FixedWindow {
 			l.zone, l.keep = info.Zone, in.Keep
 			if l.Per == 0 {
-				l.startsOn, l.movable = int(in.StartsOn), format >= 5
-				l.renews = format >= fullMonthsFormat
+				l.startsOn = int(in.StartsOn)
+				l.setMonthRules(format)
 				l.ofPlan = info.HasPlansDay && i < len(info.Limits)-info.PoolLimits
 			}
 		}

@@ -346,7 +346,7 @@ func (s *Shard) DiffPeek(set *LimitSet, key string, a *Answer) string {
 	if a.Overflowed() {
 		name = set.overflowBucket(overflowNumber(key))
 	}
-	b := s.m.load(name, set)
+	b := s.m.load(name, set.withMonthsOf(s.m.format))
 	want := b.peek().from(b).answer
 	if !a.Overflowed() {
 		want.addBlock(b.set, s.m.blockedFor(&Op{Kind: wire.Peek, Set: set, Key: key}, b.set), true)
