@@ -150,7 +150,7 @@ func TestAGeneratedJavaClientMakesACall(t *testing.T) {
 	t.Parallel()
 	const quickStart = "-XX:TieredStopAtLevel=1"
 	p := newClientProject(t, "testdata/java")
-	p.download("copy", "-Dartifact=org.openapitools:openapi-generator-cli:7.29.0", "-Dmdep.stripVersion",
+	p.download("copy", "-Dartifact=org.openapitools:openapi-generator-cli:7.27.0", "-Dmdep.stripVersion",
 		"-DoutputDirectory="+p.dir)
 	generator := []string{quickStart, "-jar", "openapi-generator-cli.jar"}
 	p.run("java", append(generator, manualArgs(t, "openapi-generator-cli")...)...)
