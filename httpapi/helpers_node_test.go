@@ -85,7 +85,7 @@ func newNodeInFormat(t testing.TB, format uint8, change ...func(*Config)) *testN
 	}
 	node.reset()
 	logger, registry := slog.New(slog.DiscardHandler), prometheus.NewRegistry()
-	recorder := activity.NewRecorder(activity.Config{LimitSet: node.LimitSet})
+	recorder := activity.NewRecorder(activity.Config{LimitSet: node.LimitSet, IsNewNode: true})
 	node.memory = fairshare.NewBudget(fairshare.TotalBytes)
 	l := limiter.New(limiter.Config{
 		Catalog: node, Shards: node, AllowInline: true, Logger: logger, Recorder: recorder, Memory: node.memory,

@@ -95,7 +95,7 @@ func Open(policies string, opts ...Option) (*Store, error) {
 		return nil, err
 	}
 	s.node = n
-	recorder := activity.NewRecorder(activity.Config{LimitSet: n.LimitSet, Elapsed: s.clock.Now})
+	recorder := activity.NewRecorder(activity.Config{LimitSet: n.LimitSet, Elapsed: s.clock.Now, IsNewNode: true})
 	s.limiter = limiter.New(limiter.Config{
 		Catalog: n, Shards: n, AllowInline: true, Clock: s.clock, Recorder: recorder,
 		TimeOfDay: func() int64 { return s.Now().UnixNano() },

@@ -48,6 +48,3 @@ func (t traffic) WasLeaderlessLastMinute() bool { return t.wasLeaderlessAfter(t.
 func (t traffic) wasLeaderlessAfter(at time.Time) bool {
 	return slices.ContainsFunc(t.Gaps.Leaderless, func(p api.TimeSpan) bool { return p.End.After(at) })
 }
-
-// LacksTopKeys is like LacksLastMinute for the two minutes that the lists of top keys cover.
-func (t traffic) LacksTopKeys() bool { return t.IncompleteUntil().After(t.End.Add(-2 * time.Minute)) }

@@ -18,7 +18,7 @@ func TestThisVersionAndTheLastReleaseUnderstandEachOther(t *testing.T) {
 		"keys": [{"policy": "api", "key": "k", "taken": 9, "denied": 4, "error_bound": 1, "unit": "tokens"}],
 		"callers": [{"token": "ci", "address": "10.0.0.1", "takes_per_second": 1.5, "denied": 4, "rejected": 5}],
 		"others": [{"policy": "api", "key": "j", "taken": 9, "denied": 0, "error_bound": 1, "unit": "tokens"}],
-		"networks": {"one_in": 0, "floor": 1, "keys": [], "callers": null}}`)
+		"networks": {"one_in": 0, "floor": 1, "keys": [], "callers": null}, "has_gap": true}`)
 	testutil.SharesJSON[trafficPart](t, `{"end": `+at+`, "points": [{"takes": 9, "denied": 4, "shadowed": 1}],
 		"policies": {"api": {"now": {"takes": 9, "denied": 4, "shadowed": 1},
 			"hour_ago": {"takes": 2, "denied": 1, "shadowed": 1}}},

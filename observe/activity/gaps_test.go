@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -58,6 +59,26 @@ func TestTrafficSaysWhenEachNodeStarted(t *testing.T) {
 		testutil.Equal(t, "the uptime of n1", time.Since(gaps.Started["n1"]), 61*time.Second)
 		testutil.Equal(t, "the uptime of n2", time.Since(gaps.Started["n2"]), time.Second)
 		testutil.Equal(t, "the known starts", len(gaps.Started), 2)
+	})
+}
+
+func TestTopNamesTheNodesThatStartedWithinItsWindow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n1, n2 := twoNodes(t)
+		started := func() string { return fmt.Sprint(n1.Top(t.Context(), api.TopDenied, 1, "", nil).Started) }
+		time.Sleep(time.Second)
+		n2.Recorder = NewRecorder(Config{})
+		testutil.Equal(t, "after two restarts", started(), "[n1 n2]")
+		time.Sleep(api.TopWindow - time.Second)
+		testutil.Equal(t, "a window after the first", started(), "[n2]")
+		testutil.Equal(t, "on n2 alone", fmt.Sprint(n2.LocalTop(api.TopDenied, 1, "", nil).Started), "[n2]")
+		time.Sleep(time.Second)
+		testutil.Equal(t, "a window after the second", started(), "[]")
+
+		n2.Recorder = NewRecorder(Config{IsNewNode: true})
+		testutil.Equal(t, "after a node was added", started(), "[]")
+		n2.RemovedMembers = func() []string { return []string{"n0"} }
+		testutil.Equal(t, "after a node was replaced", started(), "[n2]")
 	})
 }
 

@@ -20,6 +20,11 @@ func MergeTop(by string, n int, parts map[string]TopPart) api.Top {
 		Networks: mergeNetworks(by, n, parts),
 	}
 	slices.Sort(top.Nodes)
+	for _, node := range top.Nodes {
+		if parts[node].HasGap {
+			top.Started = append(top.Started, node)
+		}
+	}
 	for i := range top.Callers {
 		top.Callers[i].TakesPerSecond = math.Round(top.Callers[i].TakesPerSecond*100) / 100
 	}
