@@ -106,8 +106,7 @@ func (c *checker) checkLocalDecisions(n *yaml.Node, path string, p *api.Policy) 
 			quote(n.Value))
 	case n.Value != api.FailOpen && policy.HasShadowLimit(p):
 		c.errorf(n, path, "%s does not work with a limit whose enforcement is shadow, "+
-			"which only the cluster can evaluate; remove %s, or put the whole policy in shadow mode instead",
-			quote(n.Value), path)
+			"which only the cluster can evaluate; remove %s while the limit is in shadow mode", quote(n.Value), path)
 	case n.Value != api.FailOpen && policy.HasCredits(p):
 		c.errorf(n, path, "%s does not work with credits, which only the cluster can spend; remove the field",
 			quote(n.Value))
