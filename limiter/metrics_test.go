@@ -24,14 +24,9 @@ func TestMetricsCountDecisionsByPolicy(t *testing.T) {
 # HELP rlstore_decisions_total Takes, reservations and permits that this node's callers requested or served from memory, by policy, decision source and result.
 # TYPE rlstore_decisions_total counter
 rlstore_decisions_total{policy="api",result="allowed",source="store"} 3
-rlstore_decisions_total{policy="api",result="denied",source="store"} 0
-rlstore_decisions_total{policy="api",result="shadowed",source="store"} 0
 rlstore_decisions_total{policy="inline",result="allowed",source="store"} 1
-rlstore_decisions_total{policy="inline",result="denied",source="store"} 0
-rlstore_decisions_total{policy="inline",result="shadowed",source="store"} 0
 rlstore_decisions_total{policy="small",result="allowed",source="store"} 2
 rlstore_decisions_total{policy="small",result="denied",source="store"} 1
-rlstore_decisions_total{policy="small",result="shadowed",source="store"} 0
 # HELP rlstore_operations_failed_total Operations that returned an error, by problem code. Watch no-leader, overloaded and outcome-unknown.
 # TYPE rlstore_operations_failed_total counter
 rlstore_operations_failed_total{code="overloaded"} 2

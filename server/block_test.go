@@ -1,8 +1,6 @@
 package server_test
 
 import (
-	"io"
-	"net/http"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
@@ -28,16 +26,9 @@ limits: [{name: real, rate: 2, per: 24h}, {name: new, rate: 1, per: 24h, enforce
 		testutil.Must(t, err)
 	}
 
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, node.HTTPURL()+"/metrics", nil)
-	testutil.Must(t, err)
-	req.Close = true
-	resp, err := http.DefaultTransport.RoundTrip(req)
-	testutil.Must(t, err)
-	defer resp.Body.Close()
-	metrics, err := io.ReadAll(resp.Body)
-	testutil.Must(t, err)
-	testutil.Contains(t, "a code that has not failed", string(metrics), `rlstore_operations_failed_total{code="disk-full"} 0`)
-	testutil.Contains(t, "the metrics", string(metrics),
+	metrics := scrape(t, node)
+	testutil.Contains(t, "a code that has not failed", metrics, `rlstore_operations_failed_total{code="disk-full"} 0`)
+	testutil.Contains(t, "the metrics", metrics,
 		`{policy="p",result="allowed",source="store"} 1`, `{policy="p",result="shadowed",source="store"} 1`,
 		`{policy="p",result="denied",source="store"} 2`,
 		`{policy="p",result="allowed",source="override"} 1`, `{policy="p",result="denied",source="override"} 1`)

@@ -228,7 +228,8 @@ func (b *builder) addLimiter() {
 	isNewNode := b.node.Cluster().ClusterID == ""
 	b.openDenials(isNewNode)
 	b.recorder = activity.NewRecorder(activity.Config{
-		LimitSet: catalog{b.node}.LimitSet, Registerer: b.registry, Denials: b.denials, IsNewNode: isNewNode,
+		LimitSet: catalog{b.node}.LimitSet, LimitSets: catalog{b.node}.limitSets,
+		Registerer: b.registry, Denials: b.denials, IsNewNode: isNewNode,
 	})
 	b.recorder.ExportZeros()
 	b.activity = &activity.Cluster{

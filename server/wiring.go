@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/observe/tracing"
@@ -53,6 +54,16 @@ type catalog struct{ *raftnode.Node }
 func (c catalog) LimitSet(name string) (*policy.Set, bool) { return c.CatalogView().LimitSet(name) }
 func (c catalog) Route(slot uint16) uint32                 { return c.CatalogView().Route(slot) }
 func (c catalog) SlotMapVersion() uint64                   { return c.CatalogView().SlotMapVersion() }
+
+// limitSets iterates over the sets of all policies, and of their anonymous parts. A set may appear twice.
+func (c catalog) limitSets(yield func(*policy.Set) bool) {
+	view := c.CatalogView()
+	for name, p := range view.Policies() {
+		if anonymous, _ := view.LimitSet(api.Anonymous(name)); !yield(p.Set) || !yield(anonymous) {
+			return
+		}
+	}
+}
 
 func (c catalog) HasMoved(policy string) bool { return c.CatalogView().HasMoved(policy, c.CatalogTime) }
 
