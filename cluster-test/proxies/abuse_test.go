@@ -3,9 +3,11 @@
 package proxies
 
 import (
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/rlstore/rlstore/cluster-test/abuse"
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -41,6 +43,8 @@ func TestAnAbusiveVisitorGainsNothingAndHurtsNobody(t *testing.T) {
 }
 
 func TestACeilingKeepsMadeUpKeysFromTheNodes(t *testing.T) {
+	// This replaces the manual's 100 per second, which a flood hardly exceeds on a busy machine.
+	const rate = 10
 	c := startCluster(t)
 	for _, prog := range programs {
 		ceiling, err := manual.Ceiling(prog.name)
@@ -50,11 +54,16 @@ func TestACeilingKeepsMadeUpKeysFromTheNodes(t *testing.T) {
 		}
 		t.Run(prog.name, func(t *testing.T) {
 			testutil.NeedProgram(t, prog.name)
-			prog.edits = ceiling
+			for _, text := range ceiling {
+				prog.edits = append(prog.edits, strings.ReplaceAll(text, " 100", " "+strconv.Itoa(rate)))
+			}
 			p := startProxy(t, c, prog)
 			before, abuser := c.checks(t), newUser(p)
+			start := time.Now()
 			flood(t, abuser, headers("X-Api-Key: RANDOM"))
-			testutil.Between(t, "checks", c.checks(t)-before, 100, floodSize/2)
+			allowed := int(rate * (1 + time.Since(start).Seconds())) // a burst, then the rate
+			// The factor is for HAProxy, which only estimates the rate.
+			testutil.Between(t, "checks", c.checks(t)-before, rate, 2*allowed)
 			testutil.Eventually(t, "an address above the ceiling is still served", func() bool {
 				return countServed(abuser.Pipeline(headers("X-Api-Key: RANDOM"), 200)) > 0
 			})
