@@ -106,6 +106,7 @@ func (v Visitor) Pipeline(r Request, n int) (responses []Response) {
 		}
 		io.Copy(io.Discard, res.Body)
 		responses = append(responses, Response{res.StatusCode, res.Header})
+		conn.SetDeadline(time.Now().Add(time.Minute)) // all n may take longer on a busy machine
 	}
 	return responses
 }

@@ -3,7 +3,6 @@
 package proxies
 
 import (
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -43,8 +42,12 @@ func TestAnAbusiveVisitorGainsNothingAndHurtsNobody(t *testing.T) {
 }
 
 func TestACeilingKeepsMadeUpKeysFromTheNodes(t *testing.T) {
-	// This replaces the manual's 100 per second, which a flood hardly exceeds on a busy machine.
+	// On a busy machine, a flood hardly exceeds the manual's 100 per second.
 	const rate = 10
+	lower := map[string][]string{
+		"haproxy": {"ge 100 }", "ge 10 }"},
+		"traefik": {"average: 100, burst: 100,", "average: 10, burst: 10,"},
+	}
 	c := startCluster(t)
 	for _, prog := range programs {
 		ceiling, err := manual.Ceiling(prog.name)
@@ -54,9 +57,9 @@ func TestACeilingKeepsMadeUpKeysFromTheNodes(t *testing.T) {
 		}
 		t.Run(prog.name, func(t *testing.T) {
 			testutil.NeedProgram(t, prog.name)
-			for _, text := range ceiling {
-				prog.edits = append(prog.edits, strings.ReplaceAll(text, " 100", " "+strconv.Itoa(rate)))
-			}
+			block := &ceiling[len(ceiling)-1]
+			*block = replace(t, *block, lower[prog.name]...)
+			prog.edits = ceiling
 			p := startProxy(t, c, prog)
 			before, abuser := c.checks(t), newUser(p)
 			start := time.Now()

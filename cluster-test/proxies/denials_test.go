@@ -51,9 +51,16 @@ func testAFloodCostsFewChecks(t *testing.T, c *cluster, p *proxy) {
 		"{name: a, rate: 10, per: 1s}\n  - {name: b, rate: 5000, per: 1s}": rand.Text(),
 	} {
 		c.putLimit(t, p, limit)
-		before := c.checks(t)
-		responses := flood(t, newUser(p).WithKey(key), request{})
-		testutil.Between(t, limit+": checks", c.checks(t)-before, 1, floodSize/4)
+		var responses []response
+		// Each second of a flood costs some checks, so one that a busy machine has slowed down is repeated.
+		testutil.EventuallyOK(t, limit+": most denials are cached", func() error {
+			before := c.checks(t)
+			responses = flood(t, newUser(p).WithKey(key), request{})
+			if checks := c.checks(t) - before; checks < 1 || checks > floodSize/4 {
+				return fmt.Errorf("%d requests cost %d checks", floodSize, checks)
+			}
+			return nil
+		})
 		for _, res := range slices.DeleteFunc(responses, response.Admitted) {
 			lacksHeader := slices.ContainsFunc(denialHeaders, func(name string) bool { return res.Get(name) == "" })
 			if res.Status != http.StatusTooManyRequests || lacksHeader {

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/abuse"
@@ -110,8 +111,11 @@ func TestEnvoyWorksAsThePageSays(t *testing.T) {
 	})
 	t.Run("the local limit holds in an outage", func(t *testing.T) {
 		service.Kill()
-		for range 2 { // a token comes back every 300 ms
-			testutil.Between(t, "admitted", countAdmitted(newUser(envoy), request{}, 400), 200, 300)
+		for range 2 {
+			start := time.Now()
+			admitted := countAdmitted(newUser(envoy), request{}, 400)
+			refilled := int(time.Since(start)/(300*time.Millisecond)) + 1
+			testutil.Between(t, "admitted", admitted, 200, min(200+refilled, 399))
 		}
 	})
 }
