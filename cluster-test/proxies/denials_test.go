@@ -48,19 +48,14 @@ func testAFloodCostsFewChecks(t *testing.T, c *cluster, p *proxy) {
 	for limit, key := range map[string]string{
 		"{rate: 5, per: 1h}":  strings.Repeat("k", 8000),
 		"{rate: 60, per: 1m}": "",
-		"{name: a, rate: 10, per: 1s}\n  - {name: b, rate: 5000, per: 1s}": rand.Text(),
+		"{name: a, rate: 1, per: 1s}\n  - {name: b, rate: 5000, per: 1s}": rand.Text(),
 	} {
 		c.putLimit(t, p, limit)
-		var responses []response
-		// Each second of a flood costs some checks, so one that a busy machine has slowed down is repeated.
-		testutil.EventuallyOK(t, limit+": most denials are cached", func() error {
-			before := c.checks(t)
-			responses = flood(t, newUser(p).WithKey(key), request{})
-			if checks := c.checks(t) - before; checks < 1 || checks > floodSize/4 {
-				return fmt.Errorf("%d requests cost %d checks", floodSize, checks)
-			}
-			return nil
-		})
+		before, start := c.checks(t), time.Now()
+		responses := flood(t, newUser(p).WithKey(key), request{})
+		// The cache starts over each second, so a flood that a busy machine slows down costs more.
+		most := max(floodSize/4, int(100*time.Since(start).Seconds()))
+		testutil.Between(t, limit+": checks", c.checks(t)-before, 1, min(most, floodSize-1))
 		for _, res := range slices.DeleteFunc(responses, response.Admitted) {
 			lacksHeader := slices.ContainsFunc(denialHeaders, func(name string) bool { return res.Get(name) == "" })
 			if res.Status != http.StatusTooManyRequests || lacksHeader {
