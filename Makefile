@@ -18,9 +18,10 @@ build: ## build bin/rlstore
 
 .PHONY: check
 check: ## run the linters, the race detector, and the tests that are slow or need other programs
-	@# With the race detector, elections time out if much else runs on two cores.
+	@# With the race detector, elections time out if much else runs on two cores. They also do if more than two
+	@# steps start clusters at once.
 	@$(SUITE) build modules then race "lint deployment docs downloads" \
-		then cluster python "node scenarios guides" tagged then "provider outages timeouts"
+		then "tagged cluster" "python node scenarios guides" then "provider outages timeouts"
 
 .PHONY: release-check
 release-check: ## before a release, test the data of all older ones, the last one's own tests, the checkers, and real hosts; needs root

@@ -96,7 +96,7 @@ downloads: ## test the generated clients, the web frameworks, the image and the 
 
 .PHONY: tagged
 tagged: ## run the remaining tests with the build tag check, which need a browser, Redis or other programs
-	$(NICE) $(TEST) -timeout 20m $(call only,$(filter-out ./cluster-test/% ./sdk/% ./internal/test/doctest/%,$(call tagged_files,.)))
+	$(TEST) -timeout 20m $(call only,$(filter-out ./cluster-test/% ./sdk/% ./internal/test/doctest/%,$(call tagged_files,.)))
 
 SDK_TEST       = $(TEST) -tags check -timeout 50m
 NODE_TESTS     = TestTheNodePackagePasses
