@@ -19,9 +19,9 @@ build: ## build bin/rlstore
 .PHONY: check
 check: ## run the linters, the race detector, and the tests that are slow or need other programs
 	@# With the race detector, elections time out if much else runs on two cores. They also do if more than two
-	@# steps start clusters at once.
+	@# steps start clusters at once. The step cluster would starve pytest, whereas node mostly waits.
 	@$(SUITE) build modules then race "lint deployment docs downloads" \
-		then "tagged cluster" "python node scenarios guides" then "provider outages timeouts"
+		then cluster node then tagged "python scenarios guides" then "provider outages timeouts"
 
 .PHONY: release-check
 release-check: ## before a release, test the data of all older ones, the last one's own tests, the checkers, and real hosts; needs root
