@@ -37,6 +37,10 @@ def run_server(command, directory, env):
             yield user
         finally:
             server.terminate()
+            try:
+                server.wait(60)
+            finally:
+                server.kill()  # uWSGI can deadlock if SIGTERM interrupts a request
 
 
 @pytest.mark.parametrize(
