@@ -51,11 +51,9 @@ func testAFloodCostsFewChecks(t *testing.T, c *cluster, p *proxy) {
 		"{name: a, rate: 1, per: 1s}\n  - {name: b, rate: 5000, per: 1s}": rand.Text(),
 	} {
 		c.putLimit(t, p, limit)
-		before, start := c.checks(t), time.Now()
+		before := c.checks(t)
 		responses := flood(t, newUser(p).WithKey(key), request{})
-		// The cache starts over each second, so a flood that a busy machine slows down costs more.
-		most := max(floodSize/4, int(100*time.Since(start).Seconds()))
-		testutil.Between(t, limit+": checks", c.checks(t)-before, 1, min(most, floodSize-1))
+		testutil.Between(t, limit+": checks", c.checks(t)-before, 1, floodSize/4)
 		for _, res := range slices.DeleteFunc(responses, response.Admitted) {
 			lacksHeader := slices.ContainsFunc(denialHeaders, func(name string) bool { return res.Get(name) == "" })
 			if res.Status != http.StatusTooManyRequests || lacksHeader {
