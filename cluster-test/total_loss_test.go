@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -63,16 +64,19 @@ func TestAnEmptyClusterIsAnOutageUntilItsRestore(t *testing.T) {
 				return d.Source
 			}
 			testutil.Eventually(t, "the store decides", func() bool { return source("open") == api.SourceStore })
-			var saved []string
-			testutil.Eventually(t, "there is a backup", func() bool {
-				saved, _ = filepath.Glob(backups + "/rlstore-*")
-				return saved != nil
+			newest := func() string {
+				saved, _ := filepath.Glob(backups + "/rlstore-*")
+				return slices.Max(append(saved, ""))
+			}
+			// The first backup may fall between the two policies, and then another one follows.
+			testutil.Eventually(t, "a backup has the last policy", func() bool {
+				return newest() != "" && strings.Contains(run("snapshot", "inspect", newest()), "\nclosed ")
 			})
-			name := filepath.Base(saved[0])
-			drill := "rlstore-" + strings.Repeat("d", 32) + "-20991231T000000Z.snap"
-			testutil.Must(t, os.Link(saved[0], filepath.Join(backups, drill)))
 
 			n.kill()
+			name := filepath.Base(newest())
+			drill := "rlstore-" + strings.Repeat("d", 32) + "-20991231T000000Z.snap"
+			testutil.Must(t, os.Link(filepath.Join(backups, name), filepath.Join(backups, drill)))
 			testutil.Must(t, os.RemoveAll(n.Dir))
 			n.startAndWait(t)
 			testutil.Eventually(t, "a take fails with the reason", func() bool {
